@@ -12,7 +12,7 @@ export CARGO_TERM_COLOR ?= never
 # library beside the artefacts, and everything links that; a new version, other flags or another compiler get a library
 # of their own. Without make, plain cargo still works: it then compiles RocksDB itself, which takes half an hour.
 # The name is worked out where it is used, since build-deps may install the compiler first.
-export ROCKSDB_LIB_DIR = $(CACHE)/rocksdb-$(shell .ci/rocksdb key)
+export ROCKSDB_LIB_DIR = $(CACHE)/rocksdb-$(shell OPTIMISATION=$(OPTIMISATION) .ci/rocksdb key)
 export ROCKSDB_STATIC := 1
 
 DEMO_DIR ?= $(HOME)/.local/share/securanet-demo
@@ -40,7 +40,9 @@ build: rocksdb ## Build the server
 release: export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS := -Ctarget-cpu=x86-64-v2 -Ctarget-feature=+pclmulqdq
 # mimalloc stores the time at which it was compiled; with a fixed one, two builds of a commit are equal.
 release: export SOURCE_DATE_EPOCH := 0
-release: rocksdb ## Build the server as it is to be installed
+release: export OPTIMISATION := -O2
+release: build-deps ## Build the server as it is to be installed
+	@.ci/step "Find or compile RocksDB with full optimisation" .ci/rocksdb build "$(ROCKSDB_LIB_DIR)"
 	@.ci/step "Build the server with full optimisation" cargo build --locked --release -p securanet
 	@echo "Install it: install -m 755 $(CARGO_TARGET_DIR)/release/securanet /usr/bin/"
 
@@ -62,22 +64,22 @@ docs: export RUSTDOCFLAGS := -D warnings -A rustdoc::private_intra_doc_links
 docs:
 	@.ci/step "Check the documentation" cargo doc --locked --workspace --no-deps --document-private-items
 
-bench: rocksdb ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes some minutes)
+bench: ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes some minutes)
 	tests/bench/delivery.sh
 
-bench-sending: rocksdb ## Sending benchmark beside Postfix, with dead destinations; prints a table (wants root, takes some minutes)
+bench-sending: ## Sending benchmark beside Postfix, with dead destinations; prints a table (wants root, takes some minutes)
 	tests/bench/sending.sh
 
-bench-cluster: rocksdb ## Figures of a cluster of three sites; prints a table (takes about an hour; the script's --help names parts)
+bench-cluster: ## Figures of a cluster of three sites; prints a table (takes about an hour; the script's --help names parts)
 	tests/bench/cluster.sh
 
-bench-attacks: rocksdb ## What ordinary mail gets while a client attacks; prints a table (takes some minutes)
+bench-attacks: ## What ordinary mail gets while a client attacks; prints a table (takes some minutes)
 	tests/bench/attacks.sh
 
-bench-latency: rocksdb ## Time of single messages, also from clients that write the line end separately (takes a minute)
+bench-latency: ## Time of single messages, also from clients that write the line end separately (takes a minute)
 	tests/bench/latency.sh
 
-bench-growth: rocksdb ## What operations cost in a store with 1.5 million messages and in one with a tenth of them (takes ten minutes)
+bench-growth: ## What operations cost in a store with 1.5 million messages and in one with a tenth of them (takes ten minutes)
 	tests/bench/growth.sh
 
 rocksdb: build-deps

@@ -17,11 +17,13 @@ use tokio::{
 
 use crate::{
     cluster::{
+        expulsion,
         follow::Follower,
         homes::Homes,
         join::Files,
         node_list::{LinkPeers, NodeList},
         renewal::{self, Signer},
+        short_lived, stop_permit,
     },
     config::Config,
     gateway_node::GatewayNode,
@@ -49,6 +51,8 @@ pub(crate) struct RemoteStores {
     peers: Arc<LinkPeers>,
     keeper: JoinHandle<()>,
     homes: Arc<Homes>,
+    /// Whether this gateway joins at each start and leaves when it stops.
+    is_short_lived: bool,
 }
 
 impl Backend {
@@ -90,7 +94,15 @@ impl Backend {
         let follower = Follower { cluster, store: store.clone(), node_list: node_list.clone(), homes: homes_of };
         tasks.spawn(follower.run(shutdown.clone()));
         // Not one of the tasks that end when the node drains: sessions need the stores until they have ended.
-        Ok(Self::Remote(RemoteStores { store, link, node_list, peers, keeper: tokio::spawn(keeper), homes }))
+        Ok(Self::Remote(RemoteStores {
+            store,
+            link,
+            node_list,
+            peers,
+            keeper: tokio::spawn(keeper),
+            homes,
+            is_short_lived: config.enrolment.is_some(),
+        }))
     }
 
     /// The groups whose outbound mail this site delivers; none for a single node, which delivers all.
@@ -155,11 +167,33 @@ impl Backend {
         }
     }
 
-    /// Returns when this node must stop, because it was removed from the cluster or replaced.
-    pub(crate) async fn until_expelled(&self) {
+    /// Returns when the cluster no longer accepts this node. After an error, the node must exit at once.
+    pub(crate) async fn until_refused(&self) -> anyhow::Result<()> {
         match self {
             Self::Local(LocalStore { member: Some(member), .. }) => member.until_expelled().await,
+            Self::Remote(remote) if remote.is_short_lived => {
+                let stores = || remote.node_list.store_names().into_iter().map(String::from).collect();
+                let why = expulsion::until_refused(&*remote.peers, stores).await;
+                bail!("{why}; this gateway joins again at its next start")
+            }
             _ => std::future::pending().await,
+        }
+    }
+
+    /// Returns the permit with which this store stopped last; never completes.
+    pub(crate) async fn return_stop_permit(&self) {
+        match self {
+            Self::Local(LocalStore { member: Some(member), survey, .. }) => {
+                stop_permit::give_back(survey, member.node()).await
+            }
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Waits until this store may stop, at most for this time.
+    pub(crate) async fn take_stop_permit(&self, patience: Duration) {
+        if let Self::Local(LocalStore { member: Some(member), survey, .. }) = self {
+            stop_permit::take(survey, member.node(), patience).await;
         }
     }
 
@@ -168,7 +202,7 @@ impl Backend {
         if let Self::Local(local) = self
             && local.member.is_some()
         {
-            drop(timeout(RESIGN_PATIENCE, local.groups.resign()).await);
+            drop(timeout(RESIGN_PATIENCE, local.groups.retire()).await);
         }
     }
 
@@ -188,6 +222,9 @@ impl Backend {
                 }
             }
             Self::Remote(remote) => {
+                if remote.is_short_lived {
+                    short_lived::leave(&self.client(), &remote.link.identity()).await;
+                }
                 remote.keeper.abort();
                 tracing::info!("stopped");
             }

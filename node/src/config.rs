@@ -19,9 +19,11 @@ use toml::de::{DeTable, Deserializer};
 use crate::{
     check::{self, InvalidValue},
     delivery::Delivery,
+    enrolment::settings::Enrolment,
     environment::{self, InvalidVariable, Override},
     roles::{self, Cluster, Role},
     secrets,
+    shutdown::ShutdownSettings,
 };
 
 /// More than any machine has: a typo.
@@ -42,8 +44,16 @@ pub(crate) struct Config {
     /// The directory for the files that a gateway without a store writes: `addresses.json` and, unless other keys name their
     /// places, the admin token and the folder `cluster`. Default: the folder of `admin.token_file`.
     pub(crate) state_directory: Option<PathBuf>,
+    /// Networks whose connections to any listener begin with a PROXY header, besides the listener's own `proxy_networks`.
+    #[serde(default)]
+    pub(crate) proxy_networks: Vec<ipnet::IpNet>,
     /// Membership in a cluster; none for a single node.
     pub(crate) cluster: Option<Cluster>,
+    /// The node creates or joins its cluster by itself; without this table it needs a command for that.
+    pub(crate) enrolment: Option<Enrolment>,
+    /// What the node does after SIGTERM, before it closes its listeners.
+    #[serde(default)]
+    pub(crate) shutdown: ShutdownSettings,
     /// Limits of the store.
     #[serde(default)]
     pub(crate) store: Store,
@@ -352,6 +362,7 @@ impl Config {
         if let Err(InvalidValue { key, problem, remedy }) = secrets::read(&mut config.delivery.routing) {
             return Err(ConfigError::Value { path: path.to_owned(), key: format!("delivery.{key}"), problem, remedy });
         }
+        config.listener.iter_mut().for_each(|listener| listener.proxy_networks.extend(&config.proxy_networks));
         config.delivery.set_hostname(&config.hostname);
         let is_mx = |listener: &&Listener| listener.protocol == ListenerProtocol::Smtp;
         config.delivery.add_own_addresses(config.listener.iter().filter(is_mx).map(|listener| listener.address.ip()));
@@ -379,6 +390,7 @@ impl Config {
         if let Some(cluster) = &mut self.cluster {
             cluster.resolve_paths(folder);
         }
+        self.enrolment.iter_mut().for_each(|enrolment| enrolment.resolve_paths(folder));
         self.admin.token_file = self.admin.token_file.take().map(|file| folder.join(file));
         for certificate in &mut self.certificate {
             certificate.certificate_file = folder.join(&certificate.certificate_file);

@@ -35,6 +35,15 @@ pub(crate) fn explain(error: RaftError, config: &Config) -> anyhow::Error {
     anyhow::anyhow!("the data of this node is damaged: {error}{last}. Check its disk and memory. {remedy}")
 }
 
+/// The error of a store that was started on an old copy of its data.
+pub(crate) fn old_copy(node: &str, evidence: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "this store runs on an old copy of its data, and the other stores refuse it: {evidence}. Start it on its current \
+         data if that still exists. {}",
+        replacement(node)
+    )
+}
+
 /// What to do after the log has lost its end.
 fn after_loss(member: Option<&str>) -> String {
     match member {
@@ -53,7 +62,7 @@ fn after_loss(member: Option<&str>) -> String {
 pub(crate) fn replacement(node: &str) -> String {
     format!(
         "Replace this store's data: `securanet node replace {node}` on another store prints a token; then run `securanet join \
-         --token TOKEN` here, with an empty data_directory"
+         --token TOKEN` here, with an empty data_directory (with [enrolment], an empty data_directory is enough)"
     )
 }
 

@@ -17,15 +17,57 @@ use crate::roles;
 struct Variable {
     name: &'static str,
     key: &'static str,
+    kind: Kind,
+    /// Checks the value, or each item of a list.
     check: fn(&str) -> Result<(), String>,
 }
 
-static VARIABLES: [Variable; 4] = [
-    Variable { name: "SECURANET_HOSTNAME", key: "hostname", check: hostname },
-    Variable { name: "SECURANET_NODE", key: "cluster.node", check: node },
-    Variable { name: "SECURANET_SITE", key: "cluster.site", check: site },
-    Variable { name: "SECURANET_ADVERTISE", key: "cluster.advertise", check: address },
+/// The type of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Text,
+    Number,
+    /// Texts, separated by commas or white space.
+    List,
+}
+
+const fn variable(
+    name: &'static str,
+    key: &'static str,
+    kind: Kind,
+    check: fn(&str) -> Result<(), String>,
+) -> Variable {
+    Variable { name, key, kind, check }
+}
+
+static VARIABLES: [Variable; 8] = [
+    variable("SECURANET_HOSTNAME", "hostname", Kind::Text, hostname),
+    variable("SECURANET_NODE", "cluster.node", Kind::Text, node),
+    variable("SECURANET_SITE", "cluster.site", Kind::Text, site),
+    variable("SECURANET_ADVERTISE", "cluster.advertise", Kind::Text, address),
+    variable("SECURANET_INITIAL_STORES", "enrolment.initial_stores", Kind::List, address),
+    variable("SECURANET_BOOTSTRAP_UNTIL", "enrolment.bootstrap_until", Kind::Text, time),
+    variable("SECURANET_PERMIT_WAIT_SECONDS", "shutdown.permit_wait_seconds", Kind::Number, seconds),
+    variable("SECURANET_PROXY_NETWORKS", "proxy_networks", Kind::List, network),
 ];
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').flat_map(str::split_whitespace)
+}
+
+fn time(value: &str) -> Result<(), String> {
+    let invalid = |_| format!("{value:?} is not a time with a zone; write it as 2030-01-31T12:00:00Z");
+    value.parse::<jiff::Timestamp>().map(drop).map_err(invalid)
+}
+
+fn seconds(value: &str) -> Result<(), String> {
+    let is_number = value.parse::<u32>().is_ok() && DeValue::parse(value).is_ok();
+    if is_number { Ok(()) } else { Err(format!("{value:?} is not a number of seconds; write it as 60")) }
+}
+
+fn network(value: &str) -> Result<(), String> {
+    value.parse::<ipnet::IpNet>().map(drop).map_err(|_| format!("{value:?} is not a network; write it as 192.0.2.0/24"))
+}
 
 fn hostname(value: &str) -> Result<(), String> {
     let invalid = |_| format!("{value:?} is not a host name; use a name such as mail.example.org");
@@ -71,19 +113,25 @@ pub(crate) struct InvalidVariable {
 /// Reads and checks the variables that are set.
 pub(crate) fn overrides(read: impl Fn(&str) -> Option<OsString>) -> Result<Vec<Override>, InvalidVariable> {
     let set = VARIABLES.iter().filter_map(|variable| Some((variable, read(variable.name)?)));
-    set.map(|(&Variable { name, key, check }, value)| {
+    set.map(|(&Variable { name, key, kind, check }, value)| {
         let invalid = |problem| InvalidVariable { variable: name, problem };
         let value = value.into_string().map_err(|value| invalid(format!("{value:?} is not UTF-8")))?;
-        check(&value).map_err(invalid)?;
+        let checked = if kind == Kind::List { items(&value).try_for_each(check) } else { check(&value) };
+        checked.map_err(invalid)?;
         Ok(Override { variable: name, key, value })
     })
     .collect()
 }
 
 /// Replaces or adds the keys in a parsed file.
-pub(crate) fn apply(file: &mut DeTable<'_>, overrides: &[Override]) {
+pub(crate) fn apply<'a>(file: &mut DeTable<'a>, overrides: &'a [Override]) {
     for Override { key, value, .. } in overrides {
-        let value = DeValue::String(Cow::Owned(value.clone()));
+        let text = |text| DeValue::String(Cow::Borrowed(text));
+        let value = match VARIABLES.iter().find(|variable| variable.key == *key).map(|variable| variable.kind) {
+            Some(Kind::List) => DeValue::Array(items(value).map(text).map(unplaced).collect()),
+            Some(Kind::Number) => DeValue::parse(value).map_or_else(|_| text(value), Spanned::into_inner),
+            _ => text(value),
+        };
         match key.split_once('.') {
             None => drop(file.insert(unplaced(Cow::Borrowed(*key)), unplaced(value))),
             Some((table, key)) => {
@@ -115,6 +163,10 @@ mod tests {
     #[test]
     fn invalid_value_is_refused_with_the_name_of_its_variable() {
         let cases = [
+            ("SECURANET_INITIAL_STORES", "a:1, b", "\"b\" is not an address"),
+            ("SECURANET_BOOTSTRAP_UNTIL", "tomorrow", "\"tomorrow\" is not a time"),
+            ("SECURANET_PERMIT_WAIT_SECONDS", "1m", "\"1m\" is not a number of seconds"),
+            ("SECURANET_PROXY_NETWORKS", "10.0.0.0/8 x", "\"x\" is not a network"),
             ("SECURANET_HOSTNAME", "a b", "\"a b\" is not a host name"),
             ("SECURANET_NODE", "Store_0", "\"Store_0\" is not a valid name of a node"),
             ("SECURANET_SITE", "", "\"\" is not a valid name of a site"),

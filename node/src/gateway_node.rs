@@ -11,6 +11,8 @@ use securanet_gateway::{
     model::{
         GroupId, ReplicaId, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
+        level::Level,
+        lifecycle::Lifecycle,
         nodes,
     },
     remote::RemoteStore,
@@ -52,8 +54,8 @@ pub(crate) struct GatewayNode {
 
 impl GatewayNode {
     async fn gather(&self) -> NodeStatus {
-        let (reports, nodes) = tokio::join!(self.store_reports(), self.nodes());
-        let overview = Overview::of(Some(self.identity.node.as_str()), &reports, &nodes);
+        let (reports, nodes, lifecycle) = tokio::join!(self.store_reports(), self.nodes(), self.lifecycle());
+        let overview = Overview::of(Some(self.identity.node.as_str()), &reports, &nodes, &lifecycle);
         let mut problems = overview.problems;
         problems.extend(self.store.unreachable().iter().map(|store| format!("store {store} cannot be reached")));
         problems.extend(self.store.accepting().err().map(|error| error.to_string()));
@@ -74,6 +76,18 @@ impl GatewayNode {
     /// Requests the reports of all stores.
     async fn store_reports(&self) -> Reports {
         reports::request(&*self.peers, self.node_list.store_names().into_iter().map(String::from)).await
+    }
+
+    /// Short-lived gateways and stopped stores; none if the stores do not respond or may not know the query.
+    async fn lifecycle(&self) -> Lifecycle {
+        if self.store.level(GroupId::DIRECTORY) < Level::FOURTH {
+            return Lifecycle::default();
+        }
+        let client = StoreClient::new(self.store.clone());
+        match timeout(NODES_PATIENCE, client.query_directory(DirectoryQuery::Lifecycle)).await {
+            Ok(Ok(DirectoryAnswer::Lifecycle(lifecycle))) => lifecycle,
+            _ => Lifecycle::default(),
+        }
     }
 
     /// The node list from the directory group; if that has no leader, the stores in this gateway's copy.

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
+use futures::future::{OptionFuture, join};
 use securanet_blob::{
     intake::{Intake, IntakeSettings},
     keys::ContentKeys,
@@ -22,10 +23,15 @@ use crate::{
         levels,
         member::{self, ClusterMember},
         membership::{DataDirectory, OpenedDirectory},
+        short_lived,
     },
     config::Config,
     damage,
     disk::DiskWatch,
+    enrolment::{
+        secrets,
+        settings::{Enrolment, gateway_timeout_seconds},
+    },
     replicated_store::ReplicatedStore,
     report::Reporter,
     startup::{Startup, Step},
@@ -74,7 +80,7 @@ impl LocalStore {
             DiskWatch::new(data, config.store.disk_reserve_bytes).with_context(|| format!("{}", data.display()))?;
         let stores = damage::open_stores(data, config)?;
         let member = match (&config.cluster, member) {
-            (Some(cluster), Some(member)) => Some(Arc::new(ClusterMember::new(config, cluster, member)?)),
+            (Some(cluster), Some(member)) => Some(Arc::new(ClusterMember::new(config, cluster, member, &stores)?)),
             _ => None,
         };
         let mut settings = match &member {
@@ -112,15 +118,26 @@ impl LocalStore {
         tasks.spawn(reporter.clone().measure_until(shutdown.clone()));
         tasks.spawn(blobs.clone().collect_until(shutdown.clone()));
         let store = Arc::new(store);
-        let node = member.as_ref().map_or_else(|| config.hostname.to_string(), |member| member.node().to_owned());
+        let node = member.as_ref().map_or_else(|| config.hostname.to_string(), |member| member.node().to_string());
         let survey = Survey { node, member: member.clone(), groups: groups.clone(), reporter };
         if let Some(member) = &member {
             member.open(store.clone(), &groups, shutdown, tasks);
             tasks.spawn(survey.clone().measure_until(shutdown.clone()));
+            tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
         tracing::info!(shards, "store open");
         Ok(Self { store, groups, stores, disk, blobs, cluster, survey, member })
+    }
+}
+
+/// Adds enrolment secrets and deletes gateways without contact, until the node drains.
+async fn maintain_enrolment(settings: Option<Enrolment>, survey: Survey, shutdown: Shutdown) {
+    let seconds = settings.as_ref().map_or_else(gateway_timeout_seconds, |settings| settings.gateway_timeout_seconds);
+    let secrets = OptionFuture::from(settings.map(|settings| secrets::maintain(settings, survey.groups.clone())));
+    tokio::select! {
+        () = shutdown.draining() => {}
+        _ = join(secrets, short_lived::expire(survey, Duration::from_secs(seconds))) => {}
     }
 }
 

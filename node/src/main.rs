@@ -16,6 +16,7 @@ mod demo;
 mod digest;
 mod disk;
 mod dkim;
+mod enrolment;
 mod environment;
 mod folder_names;
 mod forward;
@@ -33,6 +34,7 @@ mod overview;
 mod own_addresses;
 mod owner;
 mod permissions;
+mod preflight;
 mod probes;
 mod queue;
 mod readiness;
@@ -47,6 +49,7 @@ mod self_signed;
 mod sending;
 mod sendmail;
 mod shipped;
+mod shutdown;
 mod startup;
 mod status;
 mod store_node;
@@ -159,6 +162,10 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
             cluster::join::join(&target.config, &token).await
         }
         Command::Node { action, target } => nodes::node(&AdminApi::of_node(&target.config)?, action).await,
+        Command::Enrolment { action, target } => {
+            enrolment::command::run(&AdminApi::of_node(&target.config)?, action).await
+        }
+        Command::Preflight { level, target } => preflight::preflight(&AdminApi::of_node(&target.config)?, level).await,
         Command::Domain { action, target } => commands::domain(&AdminApi::of_node(&target.config)?, action).await,
         Command::TlsReport { action, target } => {
             tls_report::tls_report(&AdminApi::of_node(&target.config)?, action).await

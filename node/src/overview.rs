@@ -10,6 +10,7 @@ use securanet_admin::{ClusterNode, OutboundStatus, ReplicaStatus, ShardStatus, S
 use securanet_gateway::model::{
     GroupId, NodeName, ReplicaId, UnixMillis,
     level::Levels,
+    lifecycle::Lifecycle,
     limits::COMMIT_TIMEOUT_MILLIS,
     nodes::{Node, NodeState},
     outbound::OutboundDepth,
@@ -30,6 +31,8 @@ use crate::{
 const DUE_SECONDS_MAX: u64 = 300;
 /// Accepted mail is normally stored in all local mailboxes within seconds.
 const PENDING_SECONDS_MAX: u64 = 300;
+/// The end of each problem with a clock. [`crate::preflight`] looks for it, also in the status of older releases.
+pub(crate) const SET_THE_CLOCK: &str = "set the clock";
 
 /// The nodes and groups, and what the cluster survives.
 pub(crate) struct Overview {
@@ -42,13 +45,13 @@ pub(crate) struct Overview {
 
 impl Overview {
     /// Combines the stores' reports and the nodes of the directory group; `own` is the node that creates the overview.
-    pub(crate) fn of(own: Option<&str>, reports: &Reports, nodes: &[Node]) -> Self {
+    pub(crate) fn of(own: Option<&str>, reports: &Reports, nodes: &[Node], lifecycle: &Lifecycle) -> Self {
         let reported = Reported::new(own, reports);
         let sites = nodes.iter().map(|node| (node.facts.name.to_string(), node.facts.site.to_string())).collect();
         let voters: Vec<Voters> = reported.groups.values().map(|group| reported.voters(group)).collect();
         let groups = reported.groups.values().map(|group| reported.shard(group)).collect();
         Self {
-            problems: reported.problems(nodes),
+            problems: reported.problems(nodes, lifecycle),
             nodes: nodes.iter().map(|node| reported.line(node)).collect(),
             survives: survives(survival(&voters, &sites)),
             groups,
@@ -231,23 +234,25 @@ impl<'r> Reported<'r> {
         }
     }
 
-    /// Problems: nodes that do not respond, stores first.
-    fn silent(&self, nodes: &[Node]) -> Vec<String> {
+    /// Problems: nodes that do not respond, stores first. Short-lived gateways are expected to disappear.
+    fn silent(&self, nodes: &[Node], lifecycle: &Lifecycle) -> Vec<String> {
         let at = |name: &str| {
             let node = nodes.iter().find(|node| node.facts.name.as_str() == name);
             node.map(|node| format!(" at site {}", node.facts.site)).unwrap_or_default()
         };
         let stores = self.reports.keys().filter(|name| self.answers(name) == Some(false));
-        let stores = stores.map(|name| format!("node {name}{} does not respond", at(name)));
+        let stores =
+            stores.map(|name| format!("node {name}{} does not respond{}", at(name), not_drained(name, lifecycle)));
         let gateways = nodes.iter().filter(|node| !node.facts.store && node.state == NodeState::Active);
+        let gateways = gateways.filter(|node| !lifecycle.short_lived.contains(&node.facts.name));
         let gateways = gateways.map(|node| &node.facts.name).filter(|name| self.watches(name) == Some(false));
         let gateways = gateways
             .map(|name| format!("node {name}{} does not respond: a gateway, which stores no mail", at(name.as_str())));
         stores.chain(gateways).collect()
     }
 
-    fn problems(&self, nodes: &[Node]) -> Vec<String> {
-        let mut problems = self.silent(nodes);
+    fn problems(&self, nodes: &[Node], lifecycle: &Lifecycle) -> Vec<String> {
+        let mut problems = self.silent(nodes, lifecycle);
         problems.extend(self.groups.values().filter_map(group_problem));
         for (name, report) in self.reports.iter().filter_map(|(name, report)| Some((name, report.as_ref()?))) {
             let elsewhere = Some(name.as_str()) != self.own;
@@ -282,9 +287,18 @@ impl<'r> Reported<'r> {
             wrong.extend(off.map(|off| (member.node.as_str(), off)));
         }
         wrong.into_iter().map(|(node, off)| {
-            format!("node {node}: its clock is {}: it cannot lead a group; set the clock", describe_clock_offset(off))
+            format!("node {node}: its clock is {}: it cannot lead a group; {SET_THE_CLOCK}", describe_clock_offset(off))
         })
     }
+}
+
+/// The remedy for a store that took the permit to stop and is not back; empty for other stores.
+fn not_drained(name: &str, lifecycle: &Lifecycle) -> String {
+    let stopped = lifecycle.stopped.iter().find(|(store, _)| store.as_str() == name);
+    stopped.map_or_else(String::new, |(_, since)| {
+        let seconds = seconds_since(*since);
+        format!(": it stopped {seconds} s ago without a drain; unless it is restarting, run `securanet node remove {name} --force`")
+    })
 }
 
 /// Problem of a healthy group: no leader, or mail that is not delivered.
@@ -320,7 +334,7 @@ fn replica_problems(node: &str, group: &GroupReport) -> impl Iterator<Item = Str
     };
     let behind = (group.clock_ahead_millis >= COMMIT_TIMEOUT_MILLIS).then(|| {
         let behind = group.clock_ahead_millis / 1000;
-        format!("group {id} accepts no changes from node {node}: its clock is {behind} s behind; set the clock")
+        format!("group {id} accepts no changes from node {node}: its clock is {behind} s behind; {SET_THE_CLOCK}")
     });
     problem.into_iter().chain(behind)
 }
@@ -369,4 +383,4 @@ pub(crate) fn numbers(groups: &[u32]) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -92,7 +92,7 @@ pub(crate) fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
-fn invalid(key: &str, problem: &str, remedy: &str) -> Option<InvalidValue> {
+pub(crate) fn invalid(key: &str, problem: &str, remedy: &str) -> Option<InvalidValue> {
     Some(InvalidValue { key: key.to_owned(), problem: problem.to_owned(), remedy: remedy.to_owned() })
 }
 
@@ -105,7 +105,11 @@ pub(crate) fn check(config: &Config) -> Option<InvalidValue> {
             "use \"store\", \"gateway\" or both (the default)",
         );
     }
-    if config.is_store() { check_store(config) } else { check_gateway(config) }
+    if config.enrolment.is_some() && config.cluster.is_none() {
+        return invalid("cluster", "missing, but there is [enrolment]", "add [cluster] with the node's name");
+    }
+    let of_role = if config.is_store() { check_store(config) } else { check_gateway(config) };
+    of_role.or_else(|| config.enrolment.as_ref()?.check(config.is_store()))
 }
 
 fn check_store(config: &Config) -> Option<InvalidValue> {

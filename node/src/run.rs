@@ -1,8 +1,7 @@
-//! Start and stop of one node.
+//! The start of one node; [`crate::shutdown`] ends it.
 //!
-//! Start order: the listener for probes, the store (or the connections to other nodes' stores), listeners, outbound mail, admin
-//! API. Stop order: transfer of leadership, listeners and their sessions, outbound mail, admin API, background tasks, the store,
-//! and with it the listener for other nodes. All tasks are owned and joined here; probes are answered until the process ends.
+//! Order: the listener for probes, enrolment, the store (or the connections to other nodes' stores), listeners, outbound mail, admin
+//! API. Probes are answered until the process ends.
 
 use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -20,35 +19,23 @@ use securanet_gateway::{
 use securanet_imap::{Imap, ImapSettings};
 use securanet_pop3::Pop3;
 use securanet_smtp::{Service, Smtp, SmtpSettings};
-use tokio::{
-    signal::unix::{Signal, SignalKind, signal},
-    task::JoinSet,
-    time::timeout,
-};
+use tokio::task::JoinSet;
 
 use crate::{
     addresses,
     backend::Backend,
     cluster::join::Files,
     config::{self, BareNewline, Config, ListenerProtocol, Tls},
+    enrolment,
     environment::Override,
     local_submission::LocalSubmission,
     open_files, permissions, probes,
     replace::{Readers, replace},
     report, self_signed,
+    shutdown::{Running, StopSignals},
     startup::{ProbedProcess, Startup},
     survey, telemetry, transit,
 };
-
-/// Time for an orderly stop after a signal. Then the process exits anyway, without loss of acknowledged mail.
-const STOP_PATIENCE: Duration = Duration::from_secs(45);
-
-/// A running node.
-struct Running {
-    drain: DrainHandle,
-    tasks: JoinSet<()>,
-    backend: Backend,
-}
 
 /// `securanet run`
 pub(crate) async fn run(config: Config) -> anyhow::Result<()> {
@@ -70,35 +57,11 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<()> {
         }
     };
     let ended = match started {
-        Ok(Some(running)) => {
-            running.until_stopped(&mut signals).await;
-            Ok(())
-        }
+        Ok(Some(running)) => Box::pin(running.until_stopped(&mut signals)).await,
         other => other.map(drop),
     };
     startup.stopped();
     ended
-}
-
-/// The signals that stop the node. They are registered before the start: for the first process of a container, the system has no
-/// default action.
-struct StopSignals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl StopSignals {
-    fn register() -> std::io::Result<Self> {
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    /// Waits for the next one; returns its name.
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.interrupt.recv() => "SIGINT",
-            _ = self.terminate.recv() => "SIGTERM",
-        }
-    }
 }
 
 /// Checks of `check-config` beyond the syntax: certificates must load.
@@ -110,6 +73,7 @@ pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
             files.credentials()?;
         }
     }
+    config.enrolment.iter().try_for_each(|enrolment| enrolment.check_files())?;
     config.delivery.check()
 }
 
@@ -125,6 +89,8 @@ async fn start(
     }
     close_folders(&config);
     config.certificate.iter().for_each(|files| self_signed::warn(&files.name, &files.certificate_file));
+    Box::pin(enrolment::start::until_member(&config, startup)).await?;
+    let (unready, readiness) = DrainHandle::new();
     let (drain, shutdown) = DrainHandle::new();
     let mut tasks = JoinSet::new();
     let backend = Backend::open(&config, startup, &shutdown, &mut tasks).await?;
@@ -137,14 +103,14 @@ async fn start(
         }
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
-    let node = backend.admin_node(&config, &client, metrics.clone(), &shutdown);
+    let node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     let admin = admin(&config, client, node.clone(), &shutdown, &mut tasks).await?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
     startup.finished(node);
     tracing::info!(hostname = %config.hostname, version = env!("CARGO_PKG_VERSION"), "ready");
-    Ok(Running { drain, tasks, backend })
+    Ok(Running { settings: config.shutdown, unready, drain, tasks, backend })
 }
 
 fn describe_metrics() {
@@ -301,32 +267,4 @@ async fn admin(
         }
     });
     Ok(address)
-}
-
-impl Running {
-    /// Serves until a signal arrives or the node is removed from the cluster, then drains. A second signal ends the process at
-    /// once.
-    async fn until_stopped(mut self, signals: &mut StopSignals) {
-        let reason = tokio::select! {
-            reason = signals.next() => reason,
-            () = self.backend.until_expelled() => "removed from the cluster",
-        };
-        tracing::info!(reason, "draining");
-        self.backend.resign().await;
-        self.drain.begin();
-        let stopping = timeout(STOP_PATIENCE, self.stop());
-        tokio::select! {
-            done = stopping => {
-                if done.is_err() {
-                    tracing::warn!("stop took too long, exiting; acknowledged mail is safe");
-                }
-            }
-            _ = signals.next() => tracing::warn!("second signal: exiting at once"),
-        }
-    }
-
-    async fn stop(&mut self) {
-        while self.tasks.join_next().await.is_some() {}
-        self.backend.stop().await;
-    }
 }

@@ -42,6 +42,8 @@ pub(crate) struct Startup(Arc<Mutex<State>>);
 
 enum State {
     Starting(Step),
+    /// The node is not a member of its cluster yet, for this reason.
+    Waiting(String),
     /// The groups apply what is in their logs, and the start waits for it.
     Replaying(Groups),
     Started(Arc<dyn Node>),
@@ -58,6 +60,14 @@ impl Startup {
     /// The start has reached this step.
     pub(crate) fn reached(&self, step: Step) {
         *self.0.lock() = State::Starting(step);
+    }
+
+    /// The start waits for other nodes. A new reason is logged.
+    pub(crate) fn waits(&self, why: String) {
+        let before = std::mem::replace(&mut *self.0.lock(), State::Waiting(why.clone()));
+        if !matches!(before, State::Waiting(before) if before == why) {
+            tracing::info!("{why}");
+        }
     }
 
     /// The start waits until these groups have replayed their logs.
@@ -80,6 +90,7 @@ impl Startup {
         // Cloned, so that a slow response does not delay the start.
         let groups = match &*self.0.lock() {
             State::Starting(step) => return Err(format!("starting: {step}")),
+            State::Waiting(why) => return Err(format!("starting: {why}")),
             State::Started(node) => return Ok(node.clone()),
             State::Stopped => return Err("stopped".to_owned()),
             State::Replaying(groups) => groups.clone(),

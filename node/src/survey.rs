@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::{
+        lifecycle,
         member::{ClusterMember, query_local_directory},
         reports::Reports,
     },
@@ -53,9 +54,16 @@ pub(crate) struct Survey {
 impl Survey {
     /// Requests all reports in parallel and combines them.
     pub(crate) async fn overview(&self) -> Overview {
-        let (own, mut reports, nodes) = tokio::join!(self.reporter.report(), self.others(), self.nodes());
+        let lifecycle = timeout(LOCAL_PATIENCE, lifecycle::state(&self.groups));
+        let (reports, nodes, lifecycle) = tokio::join!(self.reports(), self.nodes(), lifecycle);
+        Overview::of(Some(&self.node), &reports, &nodes, &lifecycle.unwrap_or_default())
+    }
+
+    /// The reports of all stores.
+    pub(crate) async fn reports(&self) -> Reports {
+        let (own, mut reports) = tokio::join!(self.reporter.report(), self.others());
         reports.insert(self.node.clone(), Some(own));
-        Overview::of(Some(&self.node), &reports, &nodes)
+        reports
     }
 
     /// The reports of the other stores; empty for a single node.
@@ -67,7 +75,7 @@ impl Survey {
     }
 
     /// The node list in the local replica of the directory group; empty for a single node.
-    async fn nodes(&self) -> Vec<Node> {
+    pub(crate) async fn nodes(&self) -> Vec<Node> {
         let nodes = timeout(LOCAL_PATIENCE, query_local_directory(&self.groups, DirectoryQuery::Nodes));
         match nodes.await {
             Ok(Ok(DirectoryAnswer::Nodes(nodes))) if self.member.is_some() => nodes,

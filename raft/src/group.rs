@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -80,6 +80,8 @@ pub(crate) struct Group {
     missing_blobs: AtomicU64,
     /// Replicas that were removed by recovering the group.
     fenced: BTreeSet<u64>,
+    /// Whether the node is about to stop.
+    retired: AtomicBool,
 }
 
 impl Group {
@@ -133,7 +135,18 @@ impl Group {
             last_at_start,
             missing_blobs: AtomicU64::new(0),
             fenced,
+            retired: AtomicBool::new(false),
         })
+    }
+
+    /// From now on this replica starts no election and accepts no leadership.
+    pub(crate) fn retire(&self) {
+        self.retired.store(true, Ordering::Relaxed);
+        self.raft.runtime_config().elect(false);
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Relaxed)
     }
 
     pub(crate) fn id(&self) -> GroupId {

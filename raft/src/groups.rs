@@ -277,6 +277,12 @@ impl Groups {
         }
     }
 
+    /// Like [`Groups::resign`], and leadership does not return until the groups are opened again.
+    pub async fn retire(&self) {
+        self.0.router.groups.values().for_each(|group| group.retire());
+        self.resign().await;
+    }
+
     /// Answers a query from a state that is as recent as requested; also returns its applied index. This node need not
     /// lead the group: if necessary, it requests the read index from the leader.
     ///

@@ -40,6 +40,8 @@ const REPLIES_MAX: usize = 1024;
 const FRAME_REPLIES_MAX: usize = 256;
 /// Bytes of replies to requests that share a frame.
 const FRAME_BYTES: usize = 256 * 1024;
+/// The reason why a retired replica refuses leadership.
+const STOPPING: &str = "its node is stopping";
 
 /// The gRPC service for other nodes; a listener adds it to its router.
 #[derive(Clone)]
@@ -160,6 +162,7 @@ impl Replication for ReplicationService {
             Ok(group) if ask.to == ask.target && group.replica.is_missing_blobs() => {
                 TransferOutcome::Refused("this replica is still missing blobs".to_owned())
             }
+            Ok(group) if ask.to == ask.target && group.is_retired() => TransferOutcome::Refused(STOPPING.to_owned()),
             Ok(group) => match group.raft.handle_transfer_leader(convert::transfer_from_wire(&ask)).await {
                 Ok(response) => convert::transferred_to_wire(response),
                 Err(error) => TransferOutcome::Refused(error.to_string()),
@@ -176,6 +179,8 @@ impl Replication for ReplicationService {
     async fn state(&self, request: Request<proto::ReplicaRequest>) -> Result<Response<proto::StateReply>, Status> {
         let ask = replica_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
         let group = self.group(ask.group, ask.target);
+        // A leader requests the state before a transfer, during which it would accept no writes.
+        let group = group.and_then(|group| if group.is_retired() { Err(STOPPING.to_owned()) } else { Ok(group) });
         let state = group.map(|group| ReplicaState { is_missing_blobs: group.replica.is_missing_blobs() });
         Ok(Response::new(state_outcome_to_wire(state)))
     }

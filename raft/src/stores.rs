@@ -1,6 +1,12 @@
 //! The three key-value stores of a node.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use securanet_blob::BlobStore;
 use securanet_kv::{
@@ -49,6 +55,7 @@ pub struct Stores {
     /// The blobs in that store. One object for the whole node, as it has the leases and pins.
     pub blobs: Arc<BlobStore>,
     lost_writes: Option<LostWrites>,
+    synced_writes: Arc<AtomicU64>,
 }
 
 impl Stores {
@@ -67,8 +74,9 @@ impl Stores {
             CheckedLog::forget(directory)?;
         }
         let (log, lost_writes) = CheckedLog::open(open("log", log)?, directory)?;
+        let synced_writes = log.durable();
         let stores = Self::over(Arc::new(log), open("state", state)?, open("blob", blob)?);
-        Ok(Self { lost_writes, ..stores })
+        Ok(Self { lost_writes, synced_writes, ..stores })
     }
 
     /// The synced writes that the log had lost when it was opened. Its groups must not run then, because they may have
@@ -77,6 +85,13 @@ impl Stores {
     #[must_use]
     pub fn lost_writes(&self) -> Option<LostWrites> {
         self.lost_writes
+    }
+
+    /// Reads the number of the log's synced writes since it was created, without keeping it open. The number never
+    /// falls, unless the data directory is replaced by an older copy.
+    pub fn synced_writes(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
+        let number = self.synced_writes.clone();
+        move || number.load(Ordering::Relaxed)
     }
 
     /// Stores in memory, for tests and simulation.
@@ -89,7 +104,7 @@ impl Stores {
     #[must_use]
     pub fn over(log: Arc<dyn KeyValue>, state: Arc<dyn KeyValue>, blob: Arc<dyn KeyValue>) -> Self {
         let blobs = Arc::new(BlobStore::new(blob.clone()));
-        Self { log, state, blob, blobs, lost_writes: None }
+        Self { log, state, blob, blobs, lost_writes: None, synced_writes: Arc::default() }
     }
 }
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{dialogue::Dialogue, server::Server};
 
 /// The commit of the previous release, from which tests upgrade clusters; `.ci/release` builds it.
-const PREVIOUS: &str = "b7c5d50";
+const PREVIOUS: &str = "27ab412";
 
 /// The binary of the previous release, or the one in `SECURANET_PREVIOUS_BINARY`.
 ///

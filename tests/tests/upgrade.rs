@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use securanet_model::level::Level;
 use securanet_tests::{
     cluster::{
         check::{PATIENCE, check},
@@ -46,7 +47,7 @@ fn may_go_on(store: &Node) -> bool {
 }
 
 fn is_raised(store: &Node) -> bool {
-    store.log().contains(RAISED)
+    store.log().lines().any(|line| line.contains(RAISED) && line.ends_with(&format!("level={}", Level::NEWEST)))
 }
 
 /// Checks that groups keep their level while nodes run the previous release, and that upgraded stores report these
@@ -55,7 +56,7 @@ fn check_not_raised(sites: &Sites, upgraded: &[&str], next: &str) {
     for store in sites.stores() {
         assert!(!is_raised(store), "{}: raised while {next} runs the previous release", store.name);
         let made = fs::read_to_string(store.data().join("node.json")).unwrap();
-        assert!(made.contains("\"format\":2"), "{}: {made}", store.name);
+        assert!(!made.contains(&format!("\"level\":{}", Level::NEWEST)), "{}: {made}", store.name);
         if upgraded.contains(&store.name.as_str()) {
             let names = |problem: &Value| problem.as_str().unwrap().contains("the upgrade is incomplete");
             wait_until("the status names the nodes to upgrade", || {
@@ -114,7 +115,9 @@ fn upgrade_under_load(order: [&str; 4], then: impl FnOnce(&Sites)) {
     let store = sites.node("a").unwrap();
     store.set_release(Some(previous_binary()));
     let refused = store.start().unwrap_err().to_string();
-    assert!(refused.contains("made by a release of format 3"), "{refused}");
+    // The first text is that of releases without levels.
+    let reasons = ["made by a release of format 3", "a newer release has raised it to level"];
+    assert!(reasons.iter().any(|reason| refused.contains(reason)), "{refused}");
 }
 
 #[test]
@@ -124,7 +127,7 @@ fn cluster_upgraded_stores_first_keeps_all_mail_and_is_raised_at_the_end() {
         gateway.terminate().unwrap();
         gateway.set_release(Some(previous_binary()));
         gateway.launch().unwrap();
-        let refusal = "the release on node x only knows level 1: upgrade that node";
+        let refusal = "the release on node x only knows level";
         wait_until("the previous release is refused", || gateway.log().contains(refusal));
     });
 }

@@ -10,8 +10,8 @@ use utoipa::{
 };
 
 use crate::{
-    accounts, aliases, deliveries, dkim, domains, explain, forwardings, grants, held, lists, mailboxes, messages, node,
-    nodes, passwords, policies, probes, queue, relays, scrub, tls_reports,
+    accounts, aliases, deliveries, dkim, domains, enrolment, explain, forwardings, grants, held, lists, mailboxes,
+    messages, node, nodes, passwords, policies, probes, queue, relays, scrub, tls_reports,
 };
 
 #[derive(OpenApi)]
@@ -59,6 +59,8 @@ use crate::{
         nodes::update,
         nodes::lead,
         nodes::add_token,
+        enrolment::list,
+        enrolment::revoke,
         relays::list,
         relays::put,
         relays::remove,

@@ -22,6 +22,7 @@ mod deliveries;
 mod description;
 mod dkim;
 mod domains;
+mod enrolment;
 mod error;
 mod explain;
 mod forwardings;
@@ -125,6 +126,8 @@ pub fn router_for(client: StoreClient, node: Arc<dyn Node>, token: Token, hosts:
         .route("/nodes/{name}", patch(nodes::update))
         .route("/nodes/{name}/leads/{group}", put(nodes::lead))
         .route("/node-tokens", post(nodes::add_token))
+        .route("/enrolment-secrets", get(enrolment::list))
+        .route("/enrolment-secrets/{id}", delete(enrolment::revoke))
         .layer(DefaultBodyLimit::max(JSON_BYTES_MAX))
         .layer(middleware::from_fn(guard::deadline))
         .merge(untimed)

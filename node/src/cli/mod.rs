@@ -7,6 +7,7 @@ mod alias;
 mod demo;
 mod dkim;
 mod domain;
+mod enrolment;
 mod forward;
 mod group;
 mod held;
@@ -36,6 +37,7 @@ pub(crate) use self::{
     demo::Demo,
     dkim::{Dkim, DkimAlgorithm},
     domain::Domain,
+    enrolment::Enrolment,
     forward::Forward,
     group::{Group, Recover},
     held::Held,
@@ -94,6 +96,24 @@ pub(crate) enum Command {
         /// Action on nodes.
         #[command(subcommand)]
         action: Node,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Manage the secrets with which nodes join by themselves.
+    Enrolment {
+        /// Action on enrolment secrets.
+        #[command(subcommand)]
+        action: Enrolment,
+        /// The store that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Check whether the cluster is ready for an upgrade; the exit status is 1 if it is not.
+    Preflight {
+        /// Level of the new release, from its manual. Default: the level of this program.
+        #[arg(long)]
+        level: Option<u32>,
         /// The node that gets the request.
         #[command(flatten)]
         target: Target,

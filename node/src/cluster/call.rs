@@ -5,7 +5,7 @@ use std::error::Error;
 use tonic::Status;
 
 /// The error of a failed call: the peer's address and the [`cause`].
-pub(super) fn call_error(address: &str, status: &Status) -> anyhow::Error {
+pub(crate) fn call_error(address: &str, status: &Status) -> anyhow::Error {
     anyhow::anyhow!("call to {address} failed: {}", cause(status))
 }
 

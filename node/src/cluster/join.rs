@@ -163,20 +163,33 @@ pub(crate) async fn join_cluster(config: &Config, token: &str) -> anyhow::Result
         }
         None => {}
     }
-    let key = files.key()?;
+    let welcome = ask_each(&ticket, cluster.reach.values(), &request(config, ticket.secret)?).await?;
+    save_membership(config, &welcome)?;
+    Ok(welcome.stores.into_iter().filter_map(|store| store.site).collect())
+}
+
+/// This node's request to join with a secret.
+pub(crate) fn request(config: &Config, secret: [u8; 32]) -> anyhow::Result<NodeJoinRequest> {
+    let cluster = cluster_of(config)?;
+    let key = Files::in_directory(&cluster.folder(config)?).key()?;
     let certificate_request = authority::request(&key, &cluster.node)?;
-    let ask = NodeJoinRequest { secret: ticket.secret, certificate_request, facts: facts(config, cluster) };
-    let welcome = ask_each(&ticket, cluster.reach.values(), &ask).await?;
+    Ok(NodeJoinRequest { secret, certificate_request, facts: facts(config, cluster) })
+}
+
+/// Writes the files of a node that has joined.
+pub(crate) fn save_membership(config: &Config, welcome: &Welcome) -> anyhow::Result<()> {
+    let cluster = cluster_of(config)?;
+    let folder = cluster.folder(config)?;
     let node_list = NodeList::load(&folder, BTreeMap::new())?;
     node_list
         .replace(welcome.stores.iter().map(|store| (store.node.clone(), NodeEntry::from_join(store))).collect())?;
-    files.write(&welcome.certificate)?;
+    Files::in_directory(&folder).write(&welcome.certificate)?;
     if let Some(data) = &config.data_directory {
         let replica = welcome.replica.context("the cluster gave this store no replica id")?;
         let member = Member { node: cluster.node.clone(), replica, founder: false };
         DataDirectory::new(welcome.shards, Some(member)).write(data)?;
     }
-    Ok(welcome.stores.into_iter().filter_map(|store| store.site).collect())
+    Ok(())
 }
 
 fn check_empty(data: &Path) -> anyhow::Result<()> {

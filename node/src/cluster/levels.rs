@@ -151,8 +151,7 @@ async fn agreement(survey: &Survey) -> anyhow::Result<Agreement> {
         let level = Level::NEWEST;
         return Ok(Agreement { common: level, prepared: level, levels: Levels::default() });
     }
-    let (own, mut reports) = tokio::join!(survey.reporter.report(), survey.others());
-    reports.insert(survey.node.clone(), Some(own));
+    let reports = survey.reports().await;
     let query = Query::Directory(DirectoryQuery::Nodes);
     match survey.groups.query(GroupId::DIRECTORY, query, Freshness::Now).await?.0 {
         Answer::Directory(DirectoryAnswer::Nodes(nodes)) => Ok(Agreement::of(&nodes, &reports)),

@@ -20,7 +20,7 @@ use securanet_gateway::{
     connection::Shutdown,
     link::{self, Bounds, ClusterId, Credentials, Identity, Link, Served},
     model::{
-        Answer, Freshness, GroupId, Query, StoreError,
+        Answer, Freshness, GroupId, NodeName, Query, StoreError,
         directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         nodes::{Node, NodeFacts, NodeState},
         request::Topic,
@@ -28,7 +28,7 @@ use securanet_gateway::{
     store::Store,
 };
 use securanet_kv::rocks::make_directory;
-use securanet_raft::{Groups, Settings};
+use securanet_raft::{Groups, Settings, Stores};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -41,8 +41,10 @@ use super::{
     authority, expulsion,
     homes::Homes,
     join::{self, Files},
+    lifecycle,
     membership::Member,
     node_list::{LinkPeers, NodeList},
+    old_copy::OldCopyCheck,
     placer,
     renewal::{self, Signer},
     reports::{self, Reports},
@@ -50,7 +52,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    replicated_store,
+    damage, replicated_store,
     report::Reporter,
     roles,
     store_service::{StoreService, permission::stores_only},
@@ -72,6 +74,7 @@ pub(crate) struct ClusterMember {
     node_list: Arc<NodeList>,
     peers: Arc<LinkPeers>,
     opened: Opened,
+    old_copy: Arc<OldCopyCheck>,
     homes: Arc<Homes>,
     bulk_bytes_per_second: Option<u64>,
     bound: Mutex<Option<SocketAddr>>,
@@ -85,12 +88,18 @@ pub(crate) struct ClusterMember {
 
 impl ClusterMember {
     /// From the configuration and the data directory.
-    pub(crate) fn new(config: &Config, cluster: &roles::Cluster, member: Member) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        config: &Config,
+        cluster: &roles::Cluster,
+        member: Member,
+        stores: &Stores,
+    ) -> anyhow::Result<Self> {
         let folder = cluster.folder(config)?;
         make_directory(&folder).with_context(|| format!("{}", folder.display()))?;
         let node_list = Arc::new(NodeList::load(&folder, cluster.reach.clone())?);
         Ok(Self {
             facts: join::facts(config, cluster),
+            old_copy: Arc::new(OldCopyCheck::new(&folder, member.replica, stores.synced_writes())),
             member,
             files: Files::in_directory(&folder),
             address: cluster.address.context("cluster.address")?,
@@ -126,6 +135,7 @@ impl ClusterMember {
         if let Some(serving) = serving {
             drop(serving.await);
         }
+        self.old_copy.save().await;
     }
 
     /// The groups whose outbound mail this site delivers.
@@ -134,8 +144,8 @@ impl ClusterMember {
     }
 
     /// The node's name.
-    pub(crate) fn node(&self) -> &str {
-        self.member.node.as_str()
+    pub(crate) fn node(&self) -> &NodeName {
+        &self.member.node
     }
 
     /// Requests the reports of the other stores.
@@ -159,9 +169,28 @@ impl ClusterMember {
     }
 
     /// Returns when this node must stop, because it was removed from the cluster or replaced.
-    pub(crate) async fn until_expelled(&self) {
-        // It cannot fail: the sender lives as long as `self`.
-        drop(self.expelled.subscribe().wait_for(|expelled| *expelled).await);
+    /// It fails if it runs on an old copy of its data.
+    pub(crate) async fn until_expelled(&self) -> anyhow::Result<()> {
+        let mut expelled = self.expelled.subscribe();
+        tokio::select! {
+            _ = expelled.wait_for(|expelled| *expelled) => Ok(()),
+            () = self.old_copy.until_found() => self.refuse_old_copy(),
+        }
+    }
+
+    fn refuse_old_copy(&self) -> anyhow::Result<()> {
+        self.old_copy.evidence().map_or(Ok(()), |evidence| Err(damage::old_copy(self.node().as_str(), &evidence)))
+    }
+
+    /// Compares the log with what the other stores know of it. It has connections of its own: the groups must not reach any
+    /// node before.
+    async fn check_log(&self, groups: &Groups) -> anyhow::Result<()> {
+        let peers = LinkPeers::new(self.facts.site.clone(), self.node_list.clone());
+        peers.set_link(Link::new(self.files.credentials()?));
+        let ((), reports) =
+            tokio::join!(self.old_copy.compare(&peers, self.others()), reports::request(&peers, self.others()));
+        self.old_copy.compare_with_leaders(&groups.status(), &reports);
+        self.refuse_old_copy()
     }
 
     /// Problem with this node's membership, for the status.
@@ -179,6 +208,7 @@ impl ClusterMember {
     ) -> anyhow::Result<Cluster> {
         if self.files.has_certificate() {
             Box::pin(renewal::renew_at_start(&self.files, groups, &self.member)).await?;
+            Box::pin(self.check_log(groups)).await?;
             let shown = self.listen((groups, reporter), shutdown, tasks).await?;
             let cluster = tokio::select! {
                 cluster = self.await_cluster(groups, shards) => cluster,
@@ -223,6 +253,7 @@ impl ClusterMember {
             tokio::select! {
                 () = shutdown.draining() => {}
                 () = member.follow_directory(&groups) => {}
+                () = member.old_copy.keep_comparing(&*member.peers, || member.others()) => {}
                 () = placer::place(groups.clone(), member.node_list.clone(), member.peers.clone()) => {}
                 _ = member.until_refused() => {
                     member.expelled.send_replace(true);
@@ -258,7 +289,15 @@ impl ClusterMember {
     }
 
     fn served(&self, (groups, reporter): (&Groups, &Arc<Reporter>), shutdown: &Shutdown) -> Served {
-        let registrar = Registrar::new(self.opened.clone(), reporter.clone());
+        let registrar = Registrar {
+            node: self.member.node.clone(),
+            store: self.opened.clone(),
+            groups: groups.clone(),
+            reporter: reporter.clone(),
+            node_list: self.node_list.clone(),
+            peers: self.peers.clone(),
+            old_copy: self.old_copy.clone(),
+        };
         let (opened, node_list, admission) = (self.opened.clone(), self.node_list.clone(), reporter.admission.clone());
         let nodes = StoreService::routes(opened, node_list.clone(), admission, shutdown.clone())
             .add_service(InterceptedService::new(groups.replication().into_server(), stores_only(node_list)))
@@ -297,9 +336,11 @@ impl ClusterMember {
         let mut changes = groups.watch(Topic::Directory);
         loop {
             changes.mark_unchanged();
+            let forgotten_until = lifecycle::state(groups).await.forgotten_until;
             if let Ok(DirectoryAnswer::Nodes(nodes)) = query_local_directory(groups, DirectoryQuery::Nodes).await {
-                if let Err(error) = self.node_list.update(&nodes) {
-                    tracing::warn!(error = format!("{error:#}"), "node list not saved");
+                match self.node_list.update(&nodes) {
+                    Ok(_) => self.node_list.forget_gateways_until(forgotten_until),
+                    Err(error) => tracing::warn!(error = format!("{error:#}"), "node list not saved"),
                 }
                 self.homes.update(&nodes);
                 self.check_own_entry(groups, &nodes).await;
@@ -403,7 +444,8 @@ async fn create_authority(groups: &Groups, cluster: ClusterId) -> anyhow::Result
     Ok(())
 }
 
-async fn change(groups: &Groups, command: DirectoryCommand) -> anyhow::Result<()> {
+/// Commits a change to the directory group; a refusal is an error.
+pub(crate) async fn change(groups: &Groups, command: DirectoryCommand) -> anyhow::Result<()> {
     match replicated_store::commit(groups, command).await? {
         DirectoryReply::Refused(refusal) => bail!("refused by the directory group: {refusal}"),
         _ => Ok(()),

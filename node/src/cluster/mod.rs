@@ -5,17 +5,22 @@
 //! Every store can sign node certificates with the key of the cluster's CA, which is stored in group 0 ([`authority`]).
 
 pub(crate) mod authority;
-mod call;
-mod expulsion;
+pub(crate) mod call;
+pub(crate) mod expulsion;
 pub(crate) mod follow;
 pub(crate) mod homes;
 pub(crate) mod join;
 pub(crate) mod levels;
+pub(crate) mod lifecycle;
 pub(crate) mod member;
 pub(crate) mod membership;
 pub(crate) mod node_list;
+mod old_copy;
 mod placer;
+mod quorum;
 pub(crate) mod renewal;
 pub(crate) mod reports;
 pub(crate) mod service;
+pub(crate) mod short_lived;
+pub(crate) mod stop_permit;
 mod two_sites;

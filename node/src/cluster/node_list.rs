@@ -7,7 +7,10 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use anyhow::Context;
@@ -57,6 +60,15 @@ pub(super) fn incarnation(node: &Node) -> ReplicaId {
     node.replica.unwrap_or_else(|| ReplicaId::new(node.joined.get()))
 }
 
+/// The time at which the owner of a certificate joined, if it is a gateway. Replica ids stay far below the milliseconds of 2001.
+fn gateway_joined(shown: &Identity) -> Option<u64> {
+    shown.replica.map(ReplicaId::get).filter(|number| *number >= 1_000_000_000_000)
+}
+
+fn not_a_store(node: &NodeName) -> String {
+    format!("node {node} is a gateway, not a store")
+}
+
 impl NodeEntry {
     /// From the response to a join request.
     pub(super) fn from_join(store: &StoreAddress) -> Self {
@@ -89,6 +101,8 @@ impl NodeEntry {
     fn check(&self, shown: &Identity) -> Result<(), String> {
         let node = &shown.node;
         match (shown.replica, self.replica) {
+            // A deleted gateway had this name.
+            _ if self.store && gateway_joined(shown).is_some() => Err(not_a_store(node)),
             (Some(shown), Some(known)) if shown > known => Ok(()),
             (Some(shown), Some(known)) if shown < known => Err(format!(
                 "node {node} was replaced: its current replica id is {known}, and this process has {shown}"
@@ -110,6 +124,8 @@ pub(crate) struct NodeList {
     /// Addresses from the configuration that take precedence over those in the list.
     reach: BTreeMap<NodeName, String>,
     nodes: ArcSwap<Nodes>,
+    /// Gateways that joined until this time and are not in the list were deleted.
+    forgotten_until: AtomicU64,
 }
 
 impl NodeList {
@@ -121,14 +137,23 @@ impl NodeList {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Nodes::new(),
             Err(error) => return Err(error).with_context(|| format!("{}", file.display())),
         };
-        Ok(Self { file, reach, nodes: ArcSwap::from_pointee(nodes) })
+        Ok(Self { file, reach, nodes: ArcSwap::from_pointee(nodes), forgotten_until: AtomicU64::new(0) })
     }
 
     /// Updates the list with the nodes in group 0; true if it changed. May block on the disk.
     pub(crate) fn update(&self, nodes: &[Node]) -> anyhow::Result<bool> {
         let before = self.nodes.load();
         let known = |node: &Node| (node.facts.name.clone(), NodeEntry::new(node, before.get(&node.facts.name)));
-        self.replace(nodes.iter().map(known).collect())
+        // A new replica of group 0 does not contain all stores yet, and must still accept entries from each of them.
+        let from_join = before.iter().filter(|(_, node)| node.store && node.replica.is_none());
+        self.replace(
+            from_join.map(|(name, node)| (name.clone(), node.clone())).chain(nodes.iter().map(known)).collect(),
+        )
+    }
+
+    /// Refuses deleted gateways. The time must have been read from group 0 before the list was.
+    pub(crate) fn forget_gateways_until(&self, joined: Option<UnixMillis>) {
+        self.forgotten_until.fetch_max(joined.map_or(0, UnixMillis::get), Ordering::SeqCst);
     }
 
     /// Stores another list; true if it changed.
@@ -208,8 +233,9 @@ impl NodeList {
     pub(crate) fn admits_stores(self: &Arc<Self>) -> AdmissionCheck {
         let node_list = self.clone();
         Arc::new(move |identity: &Identity| match node_list.nodes.load().get(&identity.node) {
-            Some(node) if !node.store => Err(format!("node {} is a gateway, not a store", identity.node)),
+            Some(node) if !node.store => Err(not_a_store(&identity.node)),
             Some(node) => node.check(identity),
+            None if gateway_joined(identity).is_some() => Err(not_a_store(&identity.node)),
             None => Ok(()),
         })
     }
@@ -218,7 +244,14 @@ impl NodeList {
     pub(crate) fn admits(self: &Arc<Self>) -> AdmissionCheck {
         let node_list = self.clone();
         Arc::new(move |identity: &Identity| {
-            node_list.nodes.load().get(&identity.node).map_or(Ok(()), |node| node.check(identity))
+            let forgotten_until = node_list.forgotten_until.load(Ordering::SeqCst);
+            match node_list.nodes.load().get(&identity.node) {
+                Some(node) => node.check(identity),
+                None if gateway_joined(identity).is_some_and(|joined| joined <= forgotten_until) => {
+                    Err(format!("node {} was removed from the cluster", identity.node))
+                }
+                None => Ok(()),
+            }
         })
     }
 }
@@ -361,6 +394,18 @@ mod tests {
         assert_eq!((serves("a", 2), serves("new", 7)), (Ok(()), Ok(())));
         assert_eq!(serves("g", 2), Err("node g is a gateway, not a store".to_owned()));
         assert!(serves("a", 1).is_err(), "it was replaced");
+    }
+
+    #[test]
+    fn deleted_gateway_is_refused_also_under_the_name_of_a_later_store() {
+        const JOINED: u64 = 1_800_000_000_000;
+        let folder = tempfile::tempdir().expect("folder");
+        let node_list = Arc::new(NodeList::load(folder.path(), BTreeMap::new()).expect("empty"));
+        node_list.update(&[node("a", NodeState::Active)]).expect("stored");
+        node_list.forget_gateways_until(Some(UnixMillis::new(JOINED)));
+        assert!(admits(&node_list, "g", Some(JOINED)).is_err() && admits(&node_list, "a", Some(JOINED)).is_err());
+        assert_eq!(admits(&node_list, "g", Some(JOINED + 1)), Ok(()), "a new gateway");
+        assert_eq!(admits(&node_list, "b", Some(3)), Ok(()), "a new store");
     }
 
     #[test]

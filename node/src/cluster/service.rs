@@ -1,10 +1,12 @@
 //! The enrolment and membership services of a store: join requests, certificate renewals and reports.
 
+mod enrol;
+
 use std::sync::{Arc, OnceLock};
 
 use securanet_gateway::{
     client::StoreClient,
-    link::{ClusterId, Identity, PeerInfo, level_of, sha256},
+    link::{ClusterId, Identity, NodeName, PeerInfo, level_of, sha256},
     model::{
         directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
         level::Level,
@@ -12,11 +14,13 @@ use securanet_gateway::{
     },
     store::Store,
 };
+use securanet_raft::Groups;
 use securanet_wire::enrolment::{
     Certificate, MESSAGE_BYTES_MAX, NodeJoinRequest, REPORT_BYTES_MAX, StoreAddress, Welcome, join_from_wire,
     joined_to_wire,
     proto::{
-        GreetReply, GreetRequest, JoinReply, JoinRequest, RenewReply, RenewRequest, ReportReply, ReportRequest,
+        GreetReply, GreetRequest, IntroduceReply, IntroduceRequest, JoinReply, JoinRequest, LogMarks, RenewReply,
+        RenewRequest, ReportReply, ReportRequest,
         enrolment_server::{Enrolment, EnrolmentServer},
         membership_server::{Membership, MembershipServer},
     },
@@ -24,7 +28,11 @@ use securanet_wire::enrolment::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{authority, node_list::incarnation};
+use super::{
+    authority,
+    node_list::{LinkPeers, NodeList, incarnation},
+    old_copy::OldCopyCheck,
+};
 use crate::report::Reporter;
 
 /// The store of this process, once it is open.
@@ -33,19 +41,20 @@ pub(crate) type Opened = Arc<OnceLock<Arc<dyn Store>>>;
 /// Handles join requests and signs certificates.
 #[derive(Clone)]
 pub(crate) struct Registrar {
-    store: Opened,
-    reporter: Arc<Reporter>,
+    pub(super) node: NodeName,
+    pub(super) store: Opened,
+    pub(super) groups: Groups,
+    pub(super) reporter: Arc<Reporter>,
+    pub(super) node_list: Arc<NodeList>,
+    pub(super) peers: Arc<LinkPeers>,
+    pub(super) old_copy: Arc<OldCopyCheck>,
 }
 
 /// The reason for a refusal, for the operator of the requesting node.
 type Refused = String;
 
 impl Registrar {
-    pub(crate) fn new(store: Opened, reporter: Arc<Reporter>) -> Self {
-        Self { store, reporter }
-    }
-
-    /// The service for nodes without a certificate; they need a join token.
+    /// The service for nodes without a certificate; they need a join token or an enrolment secret.
     pub(crate) fn for_strangers(&self) -> EnrolmentServer<Self> {
         EnrolmentServer::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
@@ -66,7 +75,12 @@ impl Registrar {
         let key = authority::key_digest(&ask.certificate_request).map_err(|error| format!("{error:#}"))?;
         let token = sha256(&ask.secret);
         check_kind(&client, &token, &ask.facts).await?;
-        let join = DirectoryCommand::Join { token, key, facts: ask.facts.clone() };
+        self.welcome(ask, DirectoryCommand::Join { token, key, facts: ask.facts.clone() }).await
+    }
+
+    /// Commits the command that admits a node, and signs its certificate.
+    async fn welcome(&self, ask: &NodeJoinRequest, join: DirectoryCommand) -> Result<Welcome, Refused> {
+        let client = self.client()?;
         let node = match client.directory(join).await.map_err(|error| error.to_string())? {
             DirectoryReply::Node(node) => node,
             DirectoryReply::Refused(refusal) => return Err(refusal.to_string()),
@@ -158,6 +172,17 @@ fn wrong(error: &securanet_wire::WireError) -> Status {
 
 #[tonic::async_trait]
 impl Enrolment for Registrar {
+    async fn introduce(&self, request: Request<IntroduceRequest>) -> Result<Response<IntroduceReply>, Status> {
+        self.introduction(request.get_ref()).await.map(Response::new).map_err(Status::unavailable)
+    }
+
+    /// Refusals are logged by the joining node only, because it retries until it is admitted.
+    async fn enrol(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
+        let known = level_of(&request);
+        let ask = join_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
+        Ok(Response::new(joined_to_wire(&self.admit_with_secret(&ask, known).await)))
+    }
+
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let known = level_of(&request);
         let ask = join_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
@@ -177,6 +202,14 @@ impl Membership for Registrar {
         let ask = renew_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
         let outcome = Self::renew(self, &peer.identity, &ask).await;
         Ok(Response::new(renewed_to_wire(&outcome)))
+    }
+
+    async fn compare_logs(&self, request: Request<LogMarks>) -> Result<Response<LogMarks>, Status> {
+        let store = request.extensions().get::<PeerInfo>().map(|peer| &peer.identity.node);
+        let store = store.filter(|node| self.node_list.is_store(node));
+        let store = store.ok_or_else(|| Status::permission_denied("only stores compare their logs"))?;
+        self.old_copy.receive(store.as_str(), request.get_ref());
+        Ok(Response::new(self.old_copy.marks_for(store.as_str())))
     }
 
     async fn greet(&self, _request: Request<GreetRequest>) -> Result<Response<GreetReply>, Status> {

@@ -46,7 +46,7 @@ fn group(id: u32, on: usize, leader: Option<usize>, silent_millis: [u64; 3]) -> 
 }
 
 /// Group 1 is led by `a`, group 2 by `b`.
-fn reports() -> Reports {
+pub(crate) fn reports() -> Reports {
     let report = |on: usize| NodeReport {
         disk_free_bytes: 100,
         disk_reserve_bytes: 10,
@@ -58,17 +58,17 @@ fn reports() -> Reports {
     NAMES.iter().enumerate().map(|(on, name)| ((*name).to_owned(), Some(report(on)))).collect()
 }
 
-fn with(change: impl FnOnce(&mut Reports)) -> Overview {
+pub(crate) fn with(change: impl FnOnce(&mut Reports)) -> Overview {
     let mut reports = reports();
     change(&mut reports);
-    Overview::of(Some("a"), &reports, &nodes())
+    Overview::of(Some("a"), &reports, &nodes(), &Lifecycle::default())
 }
 
-fn group_of<'r>(reports: &'r mut Reports, node: &str, at: usize) -> &'r mut GroupReport {
+pub(crate) fn group_of<'r>(reports: &'r mut Reports, node: &str, at: usize) -> &'r mut GroupReport {
     &mut reports.get_mut(node).unwrap().as_mut().unwrap().groups[at]
 }
 
-fn nodes() -> Vec<Node> {
+pub(crate) fn nodes() -> Vec<Node> {
     let node = |name: &&str| {
         let facts = NodeFacts {
             name: name.parse().unwrap(),
@@ -140,7 +140,7 @@ fn gateway_without_watch_stream_does_not_respond() {
     (gateway.facts.name, gateway.facts.store, gateway.replica) = ("g".parse().unwrap(), false, None);
     nodes.push(gateway);
     let overview = |reports: &Reports, own: &str, nodes: &[Node]| {
-        let overview = Overview::of(Some(own), reports, nodes);
+        let overview = Overview::of(Some(own), reports, nodes, &Lifecycle::default());
         (overview.nodes[3].answers, overview.problems)
     };
     let silent = vec!["node g at site a does not respond: a gateway, which stores no mail".to_owned()];
@@ -213,7 +213,7 @@ fn group_without_leader_is_reported_with_its_known_members() {
     for at in 0..2 {
         *group_of(&mut reports, "a", at) = group(at as u32 + 1, 0, None, [0; 3]);
     }
-    let overview = Overview::of(Some("a"), &reports, &nodes());
+    let overview = Overview::of(Some("a"), &reports, &nodes(), &Lifecycle::default());
     assert_eq!(
         overview.problems[..4],
         [

@@ -12,6 +12,7 @@ use securanet_gateway::{
         Command, Query, Reply,
         delivery::{QueueCommand, QueueQuery},
         directory::{DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
+        lifecycle::LifecycleCommand,
     },
 };
 use tonic::{Request, Status};
@@ -81,10 +82,15 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         C::PutStsPolicy(_) | C::CountTls(_) | C::TakeTlsReport { .. } | C::SettleTlsReport { .. } => Senders::Nodes,
         C::UpdateNode(facts) if facts.store => Senders::Stores,
         C::UpdateNode(facts) => Senders::StoresAnd(&facts.name),
-        C::SetNodeState { name, .. } => Senders::StoresAnd(name),
-        C::Initialise { .. } | C::FoundCluster(_) | C::SetAuthority(_) | C::PutJoinToken(_) | C::Join { .. } => {
-            Senders::Stores
+        C::SetNodeState { name, .. } | C::Lifecycle(LifecycleCommand::ForgetGateway { name, .. }) => {
+            Senders::StoresAnd(name)
         }
+        C::Initialise { .. }
+        | C::FoundCluster(_)
+        | C::SetAuthority(_)
+        | C::PutJoinToken(_)
+        | C::Join { .. }
+        | C::Lifecycle(_) => Senders::Stores,
     }
 }
 
@@ -128,8 +134,9 @@ const fn senders_of_directory_query(query: &DirectoryQuery) -> Senders<'_> {
         | Q::TlsReportDomains { .. }
         | Q::Forwarding(_)
         | Q::Forwardings(_)
-        | Q::Nodes => Senders::Nodes,
-        Q::JoinTokens => Senders::Stores,
+        | Q::Nodes
+        | Q::Lifecycle => Senders::Nodes,
+        Q::JoinTokens | Q::EnrolmentSecrets => Senders::Stores,
         Q::Authority => Senders::NoNode,
     }
 }

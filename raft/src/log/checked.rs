@@ -15,7 +15,10 @@
 
 use std::{
     path::Path,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -45,6 +48,8 @@ pub(crate) struct CheckedLog {
     file: SyncedFile,
     /// The number of the last synced write. The lock keeps the file in the order of the writes.
     last: Mutex<u64>,
+    /// The number of the last write that is durable; readable while a sync runs.
+    durable: Arc<AtomicU64>,
 }
 
 impl CheckedLog {
@@ -61,7 +66,13 @@ impl CheckedLog {
         let opened = SyncedFile::open(&folder, SyncedWrite { number: stored, at: now() });
         let (file, noted) = opened.map_err(|error| file_error(&folder, &error))?;
         let lost = (noted.number > stored).then(|| LostWrites { count: noted.number - stored, last: noted.at });
-        Ok((Self { kv, folder, file, last: Mutex::new(noted.number.max(stored)) }, lost))
+        let last = noted.number.max(stored);
+        Ok((Self { kv, folder, file, last: Mutex::new(last), durable: Arc::new(last.into()) }, lost))
+    }
+
+    /// The number of the last durable write, from now on.
+    pub(crate) fn durable(&self) -> Arc<AtomicU64> {
+        self.durable.clone()
     }
 
     /// Removes the file, for a store that is about to be created.
@@ -101,6 +112,7 @@ impl KeyValue for CheckedLog {
         *last += 1;
         batch.put(format::synced_key(), record::encode(&SyncedRow { number: *last }));
         self.kv.write(batch, durability)?;
+        self.durable.store(*last, Ordering::Relaxed);
         let noted = self.file.note(SyncedWrite { number: *last, at: now() });
         noted.map_err(|error| file_error(&self.folder, &error))
     }

@@ -182,3 +182,15 @@ async fn idle_single_node_sends_heartbeats_to_a_new_member() {
     cluster.until("the new member has responded several times", responds).await;
     assert_eq!(status(&cluster).last_log, last, "nothing was written meanwhile");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_does_not_return_to_a_retired_node() {
+    let cluster = Cluster::three().await;
+    cluster.write(1, 1, provision(7)).await;
+    let old = cluster.leader(1).await;
+    cluster.nodes[&old].groups.retire().await;
+    cluster.write(1, 2, deliver(7, 2, &[])).await;
+    let new = cluster.leader(1).await;
+    let refused = cluster.nodes[&new].groups.transfer_leader(GROUP, ReplicaId::new(Cluster::replica(old))).await;
+    assert!(refused.unwrap_err().to_string().contains("its node is stopping"));
+}

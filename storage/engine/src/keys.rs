@@ -98,6 +98,8 @@ pub enum Table {
     NodeCounters = 0x2a,
     /// No field: the cluster's certificate authority.
     Authority = 0x2b,
+    /// 0: short-lived gateways and stopped stores. 1 and a digest: an enrolment secret.
+    Lifecycle = 0x2c,
 
     // ---- Queue and fan-in: queue/, fanin.rs.
     /// No field: the next item's number and the depths.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AccountId, Address, AppPasswordId, DomainId, DomainName, Epoch, GroupId, TenantId, UnixMillis,
     dkim::{DkimAlgorithm, DkimKey, DkimState, PrivateKey, Selector},
+    lifecycle::{EnrolmentSecret, Lifecycle, LifecycleCommand},
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
     policy::{PolicyError, Scope},
     sending::{Grant, RelayGrant, SenderPermission},
@@ -393,6 +394,14 @@ pub enum DirectoryCommand {
         /// Its quota.
         quota: Quota,
     },
+    /// Changes enrolment secrets, short-lived gateways or stop permits.
+    Lifecycle(LifecycleCommand),
+}
+
+impl From<LifecycleCommand> for DirectoryCommand {
+    fn from(command: LifecycleCommand) -> Self {
+        Self::Lifecycle(command)
+    }
 }
 
 /// Reply to a change to the directory.
@@ -561,6 +570,10 @@ pub enum DirectoryQuery {
     Authority,
     /// The unused join tokens.
     JoinTokens,
+    /// Short-lived gateways and stopped stores.
+    Lifecycle,
+    /// The enrolment secrets, including revoked ones.
+    EnrolmentSecrets,
 }
 
 /// A local account that an address resolves to.
@@ -706,4 +719,8 @@ pub enum DirectoryAnswer {
     Authority(Option<Authority>),
     /// To `JoinTokens`.
     JoinTokens(Vec<JoinToken>),
+    /// To `Lifecycle`.
+    Lifecycle(Lifecycle),
+    /// To `EnrolmentSecrets`.
+    EnrolmentSecrets(Vec<EnrolmentSecret>),
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     GroupId,
+    directory::DirectoryCommand,
     request::{Command, Execute},
 };
 
@@ -26,8 +27,10 @@ impl Level {
     pub const SECOND: Self = Self(2);
     /// Limits how long outbound mail waits without counted failures: other results of `Settle`, and a table for them.
     pub const THIRD: Self = Self(3);
+    /// Adds [`crate::lifecycle`]: its commands, queries and table.
+    pub const FOURTH: Self = Self(4);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
 
     /// A level by its number.
     #[must_use]
@@ -60,6 +63,7 @@ impl Command {
     pub const fn level(&self) -> Level {
         match self {
             Self::Account(_, command) => command.level(),
+            Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
             // May be proposed at any level; the store proposes it only when all nodes know the new level.
             Self::RaiseLevel(_)
             | Self::Directory(_)

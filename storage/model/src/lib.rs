@@ -15,6 +15,7 @@ pub mod directory;
 pub mod dkim;
 pub mod ids;
 pub mod level;
+pub mod lifecycle;
 pub mod limits;
 pub mod literal;
 pub mod mailbox;

@@ -23,6 +23,7 @@ mod dkim;
 mod domains;
 mod forwardings;
 mod grants;
+mod lifecycle;
 mod lists;
 mod nodes;
 mod pages;
@@ -153,9 +154,13 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::SetAuthority(authority) => nodes::set_authority(tx, authority),
         C::FoundCluster(facts) => nodes::found(tx, clock, facts),
         C::PutJoinToken(token) => nodes::put_token(tx, clock, token),
-        C::Join { token, key, facts } => nodes::join(tx, clock, (token, key), facts),
+        C::Join { token, key, facts } => {
+            lifecycle::keep(tx, &facts.name)?;
+            nodes::join(tx, clock, (token, key), facts)
+        }
         C::UpdateNode(facts) => nodes::update(tx, facts),
         C::SetNodeState { name, state } => nodes::set_state(tx, name, *state),
+        C::Lifecycle(command) => lifecycle::apply(tx, clock, command),
     }
 }
 
@@ -202,6 +207,8 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &DirectoryQuery) -> Result<Dire
         Q::Nodes => A::Nodes(nodes::all(view)?),
         Q::Authority => A::Authority(nodes::authority(view)?),
         Q::JoinTokens => A::JoinTokens(nodes::tokens(view)?),
+        Q::Lifecycle => A::Lifecycle(lifecycle::state(view)?),
+        Q::EnrolmentSecrets => A::EnrolmentSecrets(lifecycle::secrets(view)?),
     })
 }
 

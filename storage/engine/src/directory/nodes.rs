@@ -197,7 +197,7 @@ pub(super) fn remove_lost(tx: &mut Tx<'_>, name: &NodeName) -> Result<(), Engine
 }
 
 /// Adds a node. A store gets a new replica id.
-fn admit(tx: &mut Tx<'_>, clock: UnixMillis, facts: &NodeFacts) -> Outcome {
+pub(super) fn admit(tx: &mut Tx<'_>, clock: UnixMillis, facts: &NodeFacts) -> Outcome {
     check(facts)?;
     let others = all(&tx.view())?;
     let others = others.iter().filter(|node| node.state != NodeState::Removed && node.facts.name != facts.name);
@@ -233,7 +233,7 @@ fn check(facts: &NodeFacts) -> Result<(), DirectoryRefusal> {
     }
 }
 
-fn find(view: &ReadView<'_>, name: &NodeName) -> Result<Option<Node>, EngineError> {
+pub(super) fn find(view: &ReadView<'_>, name: &NodeName) -> Result<Option<Node>, EngineError> {
     view.get_record(&node_key(view, name))
 }
 
@@ -246,7 +246,7 @@ fn store(tx: &mut Tx<'_>, node: &Node) {
     tx.put_record(key, node);
 }
 
-fn node_key(view: &ReadView<'_>, name: &NodeName) -> Key {
+pub(super) fn node_key(view: &ReadView<'_>, name: &NodeName) -> Key {
     view.key(Table::Node).bytes(name.as_str().as_bytes())
 }
 
@@ -263,14 +263,14 @@ fn rows<T: DeserializeOwned>(view: &ReadView<'_>, table: Table) -> Result<Vec<T>
     Ok(rows)
 }
 
-fn invalid(why: &str) -> DirectoryRefusal {
+pub(super) fn invalid(why: &str) -> DirectoryRefusal {
     DirectoryRefusal::Invalid(why.to_owned())
 }
 
-fn refused(name: &NodeName, why: String) -> DirectoryRefusal {
+pub(super) fn refused(name: &NodeName, why: String) -> DirectoryRefusal {
     DirectoryRefusal::Node { name: name.clone(), why }
 }
 
-fn too_many(what: &str, limit: usize) -> DirectoryRefusal {
+pub(super) fn too_many(what: &str, limit: usize) -> DirectoryRefusal {
     DirectoryRefusal::TooMany { what: what.to_owned(), limit: limit as u64 }
 }

@@ -8,6 +8,7 @@ mod dkim;
 mod forwarding;
 mod grants;
 mod invariants;
+mod lifecycle;
 mod listings;
 mod nodes;
 mod policies;

@@ -1,9 +1,11 @@
 //! Stored format of nodes, join tokens and the certificate authority.
 
 use securanet_model::{
-    Command,
+    Command, ReplicaId,
     directory::DirectoryCommand,
     dkim::PrivateKey,
+    level::Level,
+    lifecycle::{LifecycleCommand, SecretScope},
     nodes::{Authority, JoinToken, NodeFacts, NodeState},
 };
 
@@ -52,4 +54,29 @@ fn nodes() -> Vec<Command> {
 #[test]
 fn node_format_is_unchanged() {
     check(0, nodes(), include_str!("nodes.txt"));
+}
+
+#[test]
+fn lifecycle_format_is_unchanged() {
+    use LifecycleCommand as C;
+    let put = |secret: u8, stores| C::PutSecret {
+        digest: [secret; 32],
+        scope: SecretScope { stores, names: "*".to_owned(), nodes_max: 5 },
+    };
+    let enrol = |secret: u8, facts| C::Enrol { secret: [secret; 32], facts, newest_replica: Some(ReplicaId::new(1)) };
+    let lifecycle = [
+        put(1, true),
+        put(2, false),
+        enrol(1, facts("b", Some("b.example:7025"))),
+        enrol(2, facts("g", None)),
+        enrol(2, facts("h", None)),
+        C::ForgetGateway { name: "g".parse().unwrap(), joined: START },
+        C::RevokeSecret([2; 32]),
+        C::TakeStopPermit("a".parse().unwrap()),
+        C::ReturnStopPermit { name: "a".parse().unwrap(), taken: START },
+        C::TakeStopPermit("b".parse().unwrap()),
+    ];
+    let founded = nodes().into_iter().take(3).chain([Command::RaiseLevel(Level::FOURTH)]);
+    let commands = founded.chain(lifecycle.map(|command| Command::Directory(command.into())));
+    check(0, commands.collect(), include_str!("lifecycle.txt"));
 }

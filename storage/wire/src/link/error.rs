@@ -75,6 +75,8 @@ pub enum LinkError {
 /// Reason why a peer's certificate is rejected. It becomes part of the TLS library's errors.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum CertificateRejection {
+    #[error("it has an empty data directory and waits to join")]
+    NoMember,
     /// The peer belongs to another cluster.
     #[error("its certificate is for {found}, but this is cluster {ours}: connect it to its own cluster")]
     Foreign {

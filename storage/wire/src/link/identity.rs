@@ -48,6 +48,9 @@ pub enum IdentityError {
 }
 
 impl ClusterId {
+    /// In the temporary certificate of a store that has no cluster yet.
+    pub const NONE: Self = Self([0; 16]);
+
     /// Wraps the sixteen bytes from the directory.
     #[must_use]
     pub const fn new(bytes: [u8; 16]) -> Self {

@@ -37,6 +37,19 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 /// # Errors
 /// [`LinkError`]: the address is unreachable, or the node belongs to another cluster.
 pub async fn connect_to_join(address: &str, authority: [u8; 32]) -> Result<Channel, LinkError> {
+    connect(address, Some(authority)).await
+}
+
+/// A connection to any host at `host:port`, to request an [`Introduction`](super::Introduction). Nothing secret may be
+/// sent on it.
+///
+/// # Errors
+/// [`LinkError`]: the address is unreachable.
+pub async fn connect_unverified(address: &str) -> Result<Channel, LinkError> {
+    connect(address, None).await
+}
+
+async fn connect(address: &str, authority: Option<[u8; 32]>) -> Result<Channel, LinkError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = Arc::new(PinnedAuthority { authority, provider: provider.clone() });
     let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]);
@@ -56,14 +69,17 @@ pub async fn connect_to_join(address: &str, authority: [u8; 32]) -> Result<Chann
 }
 
 /// The root cause of a connection error.
-fn innermost(error: &dyn std::error::Error) -> String {
+fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+    if let Some(LinkError::Unreachable { what, .. }) = error.downcast_ref() {
+        return what.clone();
+    }
     error.source().map_or_else(|| error.to_string(), innermost)
 }
 
-/// Accepts nodes of the cluster whose authority's certificate has this digest.
+/// Accepts nodes of the cluster whose authority's certificate has this digest; without a digest, any host.
 #[derive(Debug)]
 struct PinnedAuthority {
-    authority: [u8; 32],
+    authority: Option<[u8; 32]>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -76,8 +92,9 @@ impl ServerCertVerifier for PinnedAuthority {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let Some(pinned) = self.authority else { return Ok(ServerCertVerified::assertion()) };
         let found = Identity::of_certificate(end_entity).map_err(CertificateRejection::from)?;
-        let authority = intermediates.iter().find(|shown| sha256(shown) == self.authority);
+        let authority = intermediates.iter().find(|shown| sha256(shown) == pinned);
         let authority =
             authority.ok_or_else(|| CertificateRejection::OtherAuthority { found: Box::new(found.clone()) })?;
         let mut roots = RootCertStore::empty();

@@ -21,6 +21,7 @@ mod error;
 mod identity;
 mod joining;
 mod level;
+mod secret;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,8 @@ pub use connect::{ExpectedPeer, Link, Peer, Pings};
 pub use credentials::{Credentials, LinkFiles};
 pub use error::LinkError;
 pub use identity::{ClusterId, Identity, IdentityError, NodeName};
-pub use joining::connect_to_join;
+pub use joining::{connect_to_join, connect_unverified};
 pub use level::level_of;
+pub use secret::{Introduction, SharedSecret, ShortSecret, secret_id};
 pub use serve::{AdmissionCheck, Bounds, PeerInfo, RequiredLevel, Served, serve};
 pub use token::{JoinTicket, TicketError, fingerprint, sha256};

@@ -53,6 +53,8 @@ const JOINING_STREAMS_MAX: u32 = 4;
 const JOINING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval for checking whether a connected node is still admitted, while it sends data.
 const ADMISSION_PERIOD: Duration = Duration::from_secs(5);
+/// The same reason for a refusal is logged once in this time: nodes retry several times a second.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause after accept has failed, which means that no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -141,6 +143,7 @@ pub async fn serve(
         all: Arc::new(Semaphore::new(bounds.connections_max)),
         all_joining: Arc::new(Semaphore::new(JOINING_MAX)),
         by_node: Arc::default(),
+        logged: Arc::default(),
         per_node_max: bounds.connections_per_node_max,
     };
     let (stopping, stopped) = watch::channel(false);
@@ -210,6 +213,8 @@ struct Acceptor {
     all_joining: Arc<Semaphore>,
     by_node: Arc<ByNode>,
     per_node_max: usize,
+    /// The last refusal in the log.
+    logged: Arc<Mutex<Option<(Instant, String)>>>,
 }
 
 /// Number of connections of each node.
@@ -240,10 +245,15 @@ async fn accept(listener: TcpListener, acceptor: Acceptor, handshakes_max: usize
 
 impl Acceptor {
     async fn handle(self, stream: TcpStream, address: SocketAddr) {
-        match timeout(HANDSHAKE_TIMEOUT, self.accept(stream, address)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(reason)) => tracing::warn!(peer = %address, reason, "connection from peer refused"),
-            Err(_) => tracing::warn!(peer = %address, reason = "handshake timed out", "connection from peer refused"),
+        let reason = match timeout(HANDSHAKE_TIMEOUT, self.accept(stream, address)).await {
+            Ok(Ok(())) => return,
+            Ok(Err(reason)) => reason,
+            Err(_) => "handshake timed out".to_owned(),
+        };
+        let mut logged = self.logged.lock();
+        if logged.as_ref().is_none_or(|(at, last)| *last != reason || at.elapsed() >= LOG_INTERVAL) {
+            tracing::warn!(peer = %address, reason, "connection from peer refused");
+            *logged = Some((Instant::now(), reason));
         }
     }
 

@@ -63,6 +63,9 @@ impl ClusterVerifier {
     /// Checks the identity in a certificate, and then the result of verifying its signature.
     fn check(&self, certificate: &CertificateDer<'_>, signed: Result<(), rustls::Error>) -> Result<(), rustls::Error> {
         let found = Identity::of_certificate(certificate).map_err(CertificateRejection::from)?;
+        if found.cluster == ClusterId::NONE {
+            return Err(CertificateRejection::NoMember.into());
+        }
         if found.cluster != self.cluster {
             return Err(CertificateRejection::Foreign { found: Box::new(found), ours: self.cluster }.into());
         }

@@ -11,7 +11,7 @@ use securanet_model::{
 use super::*;
 use crate::harness::START;
 
-fn store(name: &str, site: &str) -> NodeFacts {
+pub(super) fn store(name: &str, site: &str) -> NodeFacts {
     NodeFacts {
         name: name.parse().unwrap(),
         site: site.parse().unwrap(),
@@ -21,32 +21,32 @@ fn store(name: &str, site: &str) -> NodeFacts {
     }
 }
 
-fn gateway(name: &str) -> NodeFacts {
+pub(super) fn gateway(name: &str) -> NodeFacts {
     NodeFacts { store: false, address: None, ..store(name, "north") }
 }
 
-fn token(secret: u8, minutes: u64, replaces: Option<&str>) -> DirectoryCommand {
+pub(super) fn token(secret: u8, minutes: u64, replaces: Option<&str>) -> DirectoryCommand {
     let expires = START.plus_millis(minutes * 60_000);
     let replaces = replaces.map(|name| name.parse().unwrap());
     DirectoryCommand::PutJoinToken(JoinToken { digest: [secret; 32], expires, replaces })
 }
 
-fn join(secret: u8, facts: NodeFacts) -> DirectoryCommand {
+pub(super) fn join(secret: u8, facts: NodeFacts) -> DirectoryCommand {
     DirectoryCommand::Join { token: [secret; 32], key: [secret; 32], facts }
 }
 
-fn set(name: &str, state: NodeState) -> DirectoryCommand {
+pub(super) fn set(name: &str, state: NodeState) -> DirectoryCommand {
     DirectoryCommand::SetNodeState { name: name.parse().unwrap(), state }
 }
 
-fn nodes(directory: &TestDirectory) -> Vec<Node> {
+pub(super) fn nodes(directory: &TestDirectory) -> Vec<Node> {
     match directory.query(DirectoryQuery::Nodes) {
         DirectoryAnswer::Nodes(nodes) => nodes,
         other => panic!("{other:?}"),
     }
 }
 
-fn node(directory: &mut TestDirectory, command: DirectoryCommand) -> Node {
+pub(super) fn node(directory: &mut TestDirectory, command: DirectoryCommand) -> Node {
     match directory.run(command) {
         DirectoryReply::Node(node) => node,
         other => panic!("{other:?}"),
@@ -54,7 +54,7 @@ fn node(directory: &mut TestDirectory, command: DirectoryCommand) -> Node {
 }
 
 /// A cluster of one store.
-fn founded() -> TestDirectory {
+pub(super) fn founded() -> TestDirectory {
     let mut directory = TestDirectory::new();
     let first = node(&mut directory, DirectoryCommand::FoundCluster(store("a", "north")));
     assert_eq!(first.replica, Some(ReplicaId::new(1)), "the first store");

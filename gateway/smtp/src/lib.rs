@@ -24,6 +24,7 @@ mod recipients;
 mod server;
 mod session;
 mod settings;
+mod source_nat;
 mod store_error;
 mod submission;
 mod trace;

@@ -14,6 +14,7 @@ use crate::{
     recipients::Recipients,
     session::conversation::Conversation,
     settings::{Service, SmtpSettings},
+    source_nat::SourceNatCheck,
     submission::{Submission, local::LocalUser},
 };
 
@@ -23,6 +24,7 @@ pub struct Smtp {
     pub(crate) store: StoreClient,
     pub(crate) recipients: Recipients,
     pub(crate) member_limit: Arc<MemberLimit>,
+    pub(crate) source_nat: SourceNatCheck,
     /// `Some` on submission listeners, the only ones that relay.
     pub(crate) submission: Option<Submission>,
 }
@@ -32,7 +34,8 @@ impl Smtp {
     #[must_use]
     pub fn new(store: StoreClient, settings: SmtpSettings) -> Self {
         let recipients = Recipients::new(store.clone());
-        Self { recipients, member_limit: Arc::default(), store, settings, submission: None }
+        let source_nat = SourceNatCheck::default();
+        Self { recipients, source_nat, member_limit: Arc::default(), store, settings, submission: None }
     }
 
     /// A submission server.

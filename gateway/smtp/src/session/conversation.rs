@@ -35,6 +35,7 @@ use crate::{
     },
     metric,
     server::Smtp,
+    settings::Service,
     store_error,
     submission::{self, SenderRefusal, local::LocalUser},
 };
@@ -289,6 +290,9 @@ impl Conversation {
 
     async fn resolve(&mut self, mut transaction: Box<Transaction>, mut rcpt: RcptTo) -> Result<State, End> {
         let protocol = self.smtp.protocol();
+        if self.smtp.settings.service == Service::Exchange {
+            self.smtp.source_nat.check(&self.smtp.store, self.peer, &transaction.envelope.mail.sender).await;
+        }
         let submitter = transaction.envelope.submitter.clone();
         let mut admitted = self.smtp.recipients.admit(&rcpt, &transaction.envelope.mail, submitter.as_deref()).await;
         if let (Ok(_), Some(submission), Some(submitter)) = (&admitted, &self.smtp.submission, &submitter)

@@ -1,0 +1,6 @@
+# The Kubernetes cluster of the site north. Your settings must have STORE_DOMAIN and SECURANET_INITIAL_STORES.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: securanet
+resources: [../../../base/shared, ../../../sites/north, ../store-address]
+components: [../../../components/several-sites]

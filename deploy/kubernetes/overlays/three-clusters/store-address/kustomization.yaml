@@ -1,0 +1,4 @@
+# The address at which other sites reach this site's store.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [service.yaml]

@@ -27,8 +27,8 @@ groups:
           action: "`securanet queue list` shows route:NAME. Add the route, or use `securanet queue reroute`."
           runbook: troubleshooting.md#missing-route
       - alert: SecuranetQueueOld
-        # A destination that is down for a day causes no alert: the retries end after 4 days 2 hours 15 minutes.
-        expr: max by (group) (securanet_outbound_oldest_seconds) > 5 * 86400
+        # A destination that is down for a day causes no alert: a day of greylisting and the retries end after 5 days 2 hours.
+        expr: max by (group) (securanet_outbound_oldest_seconds) > 6 * 86400
         for: 30m
         labels: {severity: ticket}
         annotations:

@@ -86,17 +86,13 @@ impl Reporter {
     async fn group(&self, status: GroupStatus) -> GroupReport {
         let totals = self.query(status.group, Query::Totals);
         let queue = self.query(status.group, Query::Queue(QueueQuery::Depth));
-        let outbound = self.query(status.group, Query::Outbound(OutboundQuery::Depth));
+        let outbound = self.outbound_depth(status.group);
         let (totals, queue, outbound) = tokio::join!(totals, queue, outbound);
         let totals = if let Some(Answer::Totals(totals)) = totals { totals } else { Totals::default() };
         let (pending, pending_since, held) = match queue {
             Some(Answer::Queue(QueueAnswer::Depth { pending, held, oldest })) => (pending, oldest, held),
             // The directory has no queue.
             _ => (0, None, 0),
-        };
-        let outbound = match outbound {
-            Some(Answer::Outbound(OutboundAnswer::Depth(depth))) => depth,
-            _ => OutboundDepth::default(),
         };
         let last = status.last_log.unwrap_or_default();
         GroupReport {
@@ -117,7 +113,7 @@ impl Reporter {
             pending,
             pending_since,
             held,
-            outbound,
+            outbound: outbound.unwrap_or_default(),
         }
     }
 
@@ -126,17 +122,19 @@ impl Reporter {
         timeout(LOCAL_PATIENCE, query_local(&self.groups, group, query)).await.ok()?.ok()
     }
 
-    /// The age in seconds of a group's oldest due outbound delivery, and of its oldest mail for local mailboxes.
-    async fn queue_ages(&self, group: GroupId) -> (Option<u64>, Option<u64>) {
-        let due = match self.query(group, Query::Outbound(OutboundQuery::Depth)).await {
-            Some(Answer::Outbound(OutboundAnswer::Depth(depth))) => due_seconds(&depth),
+    async fn outbound_depth(&self, group: GroupId) -> Option<OutboundDepth> {
+        match self.query(group, Query::Outbound(OutboundQuery::Depth)).await? {
+            Answer::Outbound(OutboundAnswer::Depth(depth)) => Some(depth),
             _ => None,
-        };
-        let pending = match self.query(group, Query::Queue(QueueQuery::Depth)).await {
-            Some(Answer::Queue(QueueAnswer::Depth { oldest, .. })) => oldest.map(seconds_since),
+        }
+    }
+
+    /// The age in seconds of a group's oldest mail for local mailboxes.
+    async fn pending_seconds(&self, group: GroupId) -> Option<u64> {
+        match self.query(group, Query::Queue(QueueQuery::Depth)).await? {
+            Answer::Queue(QueueAnswer::Depth { oldest, .. }) => oldest.map(seconds_since),
             _ => None,
-        };
-        (due, pending)
+        }
     }
 
     /// Updates the metrics until the node drains.
@@ -146,7 +144,17 @@ impl Reporter {
         tokio::pin!(draining);
         loop {
             for status in self.groups.status().iter().filter(|status| status.group != GroupId::DIRECTORY) {
-                let (due, pending) = if status.is_leader { self.queue_ages(status.group).await } else { (None, None) };
+                let depth = self.outbound_depth(status.group).await;
+                // A replica without a leader may be old.
+                let current = depth.as_ref().filter(|_| status.leader.is_some());
+                current
+                    .into_iter()
+                    .for_each(|depth| securanet_delivery::metric::depth(status.group, depth, clock::now()));
+                let (due, pending) = if status.is_leader {
+                    (depth.as_ref().and_then(due_seconds), self.pending_seconds(status.group).await)
+                } else {
+                    (None, None)
+                };
                 for (name, seconds) in [(OLDEST_DUE, due), (OLDEST_PENDING, pending)] {
                     gauge!(name, "group" => status.group.to_string()).set(float(seconds.unwrap_or_default()));
                 }

@@ -1,6 +1,9 @@
 //! Checks each alert rule in `deploy/prometheus` with Prometheus' own `promtool`: it fires when its metric is bad, not before,
 //! and stops when the metric is good again. Each alert also names a section of the manual that exists.
 
+#[path = "alerts/live.rs"]
+mod live;
+
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use anyhow::{Context, ensure};
@@ -105,7 +108,7 @@ fn cases() -> Vec<(&'static str, Vec<Series>)> {
             "SecuranetRouteMissing",
             one(("securanet_outbound_no_route_total{reason=\"no_route\"}", stays("0"), grows("1"))),
         ),
-        ("SecuranetQueueOld", group("securanet_outbound_oldest_seconds{group=\"1\"}", "86400", "500000")),
+        ("SecuranetQueueOld", group("securanet_outbound_oldest_seconds{group=\"1\"}", "440100", "600000")),
         ("SecuranetQueueDeep", group("securanet_outbound_recipients{group=\"1\",state=\"waiting\"}", "900", "60000")),
         (
             "SecuranetQueueStandsStill",

@@ -117,6 +117,8 @@ pub(crate) fn handshake_done(version: &'static str) {
 pub(crate) fn certificate_expires(listener: &str, certificate: &Path, unix_seconds: i64) {
     gauge!(TLS_EXPIRY, "listener" => listener.to_owned(), "certificate" => certificate.display().to_string())
         .set(unix_seconds as f64);
+    // Without a first value, Prometheus' `increase` would miss the first failure.
+    counter!(TLS_RELOADS, "listener" => listener.to_owned(), "outcome" => "failed").increment(0);
 }
 
 pub(crate) fn certificates_reloaded(listener: &str, done: bool) {

@@ -81,10 +81,29 @@ pub fn describe() {
     describe_counter!(TLS_UNCOUNTED, "sessions left out of TLS reports");
     describe_gauge!(UPLINK_DOWN, "1 while no destination answers and the uplink is considered down");
     gauge!(UPLINK_DOWN).set(0.0);
+    start_at_zero();
 }
 
+/// Exports the counters of alerts before their first event, which Prometheus' `increase` would otherwise miss.
+fn start_at_zero() {
+    counter!(ATTEMPTS, "outcome" => "permanent").increment(0);
+    counter!(UNCERTAIN).increment(0);
+    counter!(TAKEOVERS).increment(0);
+    counter!(LEASES_LOST).increment(0);
+    for reason in ["resolver_dead", "no_route"] {
+        counter!(NO_ROUTE, "reason" => reason).increment(0);
+    }
+    for outcome in ["postmaster", "dropped"] {
+        counter!(DOUBLE_BOUNCES, "outcome" => outcome).increment(0);
+    }
+    for task in ["group", "settler", "intender", "timer", "session"] {
+        counter!(PANICKED, "task" => task).increment(0);
+    }
+}
+
+/// Exports the depth of a group's queue. Stores call it too, so that it is known while no worker runs.
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float; counts below 2^52 are exact in it")]
-pub(crate) fn depth(group: GroupId, depth: &OutboundDepth, now: UnixMillis) {
+pub fn depth(group: GroupId, depth: &OutboundDepth, now: UnixMillis) {
     for (state, count) in [("waiting", depth.waiting), ("taken", depth.taken), ("held", depth.held)] {
         gauge!(RECIPIENTS, "group" => group.to_string(), "state" => state).set(count as f64);
     }

@@ -28,6 +28,7 @@ pub mod nemesis;
 pub mod node;
 pub mod outbound;
 pub mod ports;
+pub mod prometheus;
 pub mod rare_events;
 pub mod refusals;
 pub mod registers;

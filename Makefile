@@ -108,3 +108,5 @@ PACKAGE_PACKAGES := dpkg-dev binutils
 TEST_PACKAGES += $(PACKAGE_PACKAGES) debootstrap
 # They run the image of tests/tests/image.rs.
 TEST_PACKAGES += podman runc
+# For the tools of tests/rivals/kubernetes.
+TEST_PACKAGES += python3-venv

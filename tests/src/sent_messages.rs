@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Mutex,
 };
 
@@ -48,10 +49,20 @@ impl SentMessages {
     /// # Panics
     /// When a promise is broken.
     pub fn check_at(&self, server: &Server, store: &Server, accounts: &[&str]) {
+        self.check_inboxes(server.address("imap"), accounts);
+        let scrub = store.cli(&["scrub"], "").expect("scrub");
+        assert!(scrub.contains(" 0 findings"), "{scrub}");
+    }
+
+    /// Like [`Self::check`], without the scrub.
+    ///
+    /// # Panics
+    /// When a promise is broken.
+    pub fn check_inboxes(&self, imap: SocketAddr, accounts: &[&str]) {
         let mut found = BTreeMap::<String, u32>::new();
         for local in accounts {
             let mut last = 0;
-            for (uid, id) in inbox(server, local) {
+            for (uid, id) in inbox(imap, local) {
                 assert!(uid > last, "P3: UIDs of {local} do not ascend: {uid} after {last}");
                 last = uid;
                 let mut seen = self.seen.lock().unwrap();
@@ -68,14 +79,12 @@ impl SentMessages {
         let lost: Vec<_> =
             self.acknowledged.lock().unwrap().iter().filter(|id| !found.contains_key(*id)).cloned().collect();
         assert!(lost.is_empty(), "P1: acknowledged and lost: {lost:?}");
-        let scrub = store.cli(&["scrub"], "").expect("scrub");
-        assert!(scrub.contains(" 0 findings"), "{scrub}");
     }
 }
 
 /// UIDs and Message-IDs of an INBOX.
-fn inbox(server: &Server, local: &str) -> Vec<(u32, String)> {
-    let mut imap = Dialogue::imap(server.address("imap"), local).expect("login");
+fn inbox(imap: SocketAddr, local: &str) -> Vec<(u32, String)> {
+    let mut imap = Dialogue::imap(imap, local).expect("login");
     imap.imap_ok("EXAMINE INBOX").expect("examine");
     let rows = imap.imap_ok("UID FETCH 1:* (BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])").expect("fetch");
     let parse = |row: &String| {

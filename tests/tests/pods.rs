@@ -18,6 +18,7 @@ use std::{
 
 use securanet_tests::{
     dialogue::Dialogue,
+    mock_dns,
     server::{DOMAIN, Options, PASSWORD, Server, address, binary, free_port, must},
 };
 
@@ -242,7 +243,8 @@ fn start_dns(folder: &Path) -> anyhow::Result<Arc<AtomicUsize>> {
         let mut query = [0; 512];
         while let Ok((size, client)) = socket.recv_from(&mut query) {
             counted.fetch_add(1, Ordering::Relaxed);
-            let (socket, response) = (socket.clone(), dns_response(&query[..size]));
+            let (socket, response) =
+                (socket.clone(), mock_dns::response(&query[..size], |_| Some(Ipv4Addr::LOCALHOST)));
             thread::spawn(move || {
                 sleep(DNS_DELAY);
                 socket.send_to(&response, client).ok();
@@ -250,18 +252,4 @@ fn start_dns(folder: &Path) -> anyhow::Result<Arc<AtomicUsize>> {
         }
     });
     Ok(queries)
-}
-
-/// The response to a query with one question (RFC 1035 4.1).
-fn dns_response(query: &[u8]) -> Vec<u8> {
-    let name = query[12..].iter().position(|byte| *byte == 0).expect("the end of the name");
-    let question = &query[12..12 + name + 5];
-    let is_ipv4 = question[name + 1..name + 3] == [0, 1];
-    // The header: the same id, "response, recursion available", one question, and one answer or none.
-    let mut response = [&query[..2], &[0x81, 0x80, 0, 1, 0, u8::from(is_ipv4), 0, 0, 0, 0], question].concat();
-    if is_ipv4 {
-        // The name of the question, A, IN, no caching, four bytes.
-        response.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, 1]);
-    }
-    response
 }

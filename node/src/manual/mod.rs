@@ -16,6 +16,8 @@ page!(first_domain, "first_domain.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(cluster, "cluster.md");
+page!(kubernetes, "kubernetes.md");
+page!(enrolment, "enrolment.md");
 page!(backup, "backup.md");
 page!(migration, "migration.md");
 page!(monitoring, "monitoring.md");
@@ -71,4 +73,5 @@ pub mod adr {
     page!(adr_0028_leaders_check_their_clock, "adr/0028-leaders-check-their-clock.md");
     page!(adr_0029_new_leaders_know_the_end_of_logs, "adr/0029-new-leaders-know-the-end-of-logs.md");
     page!(adr_0030_levels_for_upgrades, "adr/0030-levels-for-upgrades.md");
+    page!(adr_0031_nodes_manage_their_membership, "adr/0031-nodes-manage-their-membership.md");
 }

@@ -174,12 +174,12 @@ impl ClusterMember {
         let mut expelled = self.expelled.subscribe();
         tokio::select! {
             _ = expelled.wait_for(|expelled| *expelled) => Ok(()),
-            () = self.old_copy.until_found() => self.refuse_old_copy(),
+            evidence = self.old_copy.until_found() => Err(self.old_copy_error(&evidence)),
         }
     }
 
-    fn refuse_old_copy(&self) -> anyhow::Result<()> {
-        self.old_copy.evidence().map_or(Ok(()), |evidence| Err(damage::old_copy(self.node().as_str(), &evidence)))
+    fn old_copy_error(&self, evidence: &str) -> anyhow::Error {
+        damage::old_copy(self.node().as_str(), evidence)
     }
 
     /// Compares the log with what the other stores know of it. It has connections of its own: the groups must not reach any
@@ -190,7 +190,7 @@ impl ClusterMember {
         let ((), reports) =
             tokio::join!(self.old_copy.compare(&peers, self.others()), reports::request(&peers, self.others()));
         self.old_copy.compare_with_leaders(&groups.status(), &reports);
-        self.refuse_old_copy()
+        self.old_copy.evidence().map_or(Ok(()), |evidence| Err(self.old_copy_error(&evidence)))
     }
 
     /// Problem with this node's membership, for the status.
@@ -212,6 +212,8 @@ impl ClusterMember {
             let shown = self.listen((groups, reporter), shutdown, tasks).await?;
             let cluster = tokio::select! {
                 cluster = self.await_cluster(groups, shards) => cluster,
+                never = self.old_copy.keep_comparing(&*self.peers, || self.others()) => match never {},
+                evidence = self.old_copy.until_found() => return Err(self.old_copy_error(&evidence)),
                 // Otherwise it would wait forever.
                 why = self.until_refused() => {
                     bail!("node {} was removed from the cluster or replaced: {why}", self.member.node)
@@ -253,7 +255,7 @@ impl ClusterMember {
             tokio::select! {
                 () = shutdown.draining() => {}
                 () = member.follow_directory(&groups) => {}
-                () = member.old_copy.keep_comparing(&*member.peers, || member.others()) => {}
+                _ = member.old_copy.keep_comparing(&*member.peers, || member.others()) => {}
                 () = placer::place(groups.clone(), member.node_list.clone(), member.peers.clone()) => {}
                 _ = member.until_refused() => {
                     member.expelled.send_replace(true);
@@ -299,8 +301,10 @@ impl ClusterMember {
             old_copy: self.old_copy.clone(),
         };
         let (opened, node_list, admission) = (self.opened.clone(), self.node_list.clone(), reporter.admission.clone());
-        let nodes = StoreService::routes(opened, node_list.clone(), admission, shutdown.clone())
-            .add_service(InterceptedService::new(groups.replication().into_server(), stores_only(node_list)))
+        let (is_store, old_copy) = (stores_only(node_list.clone()), self.old_copy.clone());
+        let may_replicate = move |request| old_copy.admit(is_store(request)?);
+        let nodes = StoreService::routes(opened, node_list, admission, shutdown.clone())
+            .add_service(InterceptedService::new(groups.replication().into_server(), may_replicate))
             .add_service(registrar.for_nodes());
         let joining = Some(Routes::new(registrar.for_strangers()));
         let groups = groups.clone();

@@ -2,11 +2,12 @@
 //!
 //! Nothing in such a copy shows its age, so the other stores remember it: each second in which its log grew, a store sends them
 //! the number of its synced writes. Request and response also contain the last number accepted from the other side. A store
-//! that started below a number of an earlier process of its own exits. Each store compares with all others before it votes;
-//! so of two stores the later one brings the news. For the last second, it also compares with the groups' leaders.
+//! that started below a number of an earlier process of its own exits. It gives no vote or acknowledgement to a store
+//! before it has compared with it. For the last second, it also compares with the groups' leaders when it starts.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     fs,
     hash::{BuildHasher, RandomState},
     path::{Path, PathBuf},
@@ -15,12 +16,15 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use securanet_gateway::model::{ReplicaId, report::GroupReport};
+use securanet_gateway::{
+    link::{PeerInfo, level_of},
+    model::{ReplicaId, level::Level, report::GroupReport},
+};
 use securanet_raft::{GroupStatus, PeerClass, Peers};
 use securanet_wire::enrolment::proto::{LogMark, LogMarks, membership_client::MembershipClient};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
-use tonic::Code;
+use tonic::{Code, Request, Status};
 
 use super::reports::Reports;
 use crate::replace::{Readers, replace};
@@ -60,6 +64,8 @@ pub(crate) struct OldCopyCheck {
     saved: Mutex<BTreeMap<String, Seen>>,
     /// The last own number that each store has received.
     sent: Mutex<BTreeMap<String, u64>>,
+    /// The stores whose marks have arrived since the start.
+    compared: Mutex<BTreeSet<String>>,
     /// The evidence, once this store is known to run on an old copy.
     evidence: watch::Sender<Option<String>>,
 }
@@ -79,6 +85,7 @@ impl OldCopyCheck {
             saved: Mutex::new(seen.clone()),
             seen: Mutex::new(seen),
             sent: Mutex::default(),
+            compared: Mutex::default(),
             evidence: watch::Sender::new(None),
         }
     }
@@ -97,6 +104,7 @@ impl OldCopyCheck {
                 "its log lacks {lacks} synced writes that it has reported to node {store}"
             )));
         }
+        self.compared.lock().insert(store.to_owned());
         let Some(mark @ LogMark { replica, process, synced, .. }) = marks.own else { return };
         let mut seen = self.seen.lock();
         match seen.get(store).copied().map(LogMark::from) {
@@ -106,6 +114,19 @@ impl OldCopyCheck {
             Some(before) if (before.replica, before.synced) >= (replica, synced) => {}
             _ => drop(seen.insert(store.to_owned(), Seen { replica, process, synced })),
         }
+    }
+
+    /// Refuses the votes and appends of a store before the comparison with it.
+    pub(crate) fn admit(&self, request: Request<()>) -> Result<Request<()>, Status> {
+        let peer = request.extensions().get::<PeerInfo>();
+        let is_admitted = peer.is_some_and(|peer| self.may_serve(peer.identity.node.as_str(), level_of(&request)));
+        if is_admitted { Ok(request) } else { Err(Status::unavailable("the store is checking the age of its log")) }
+    }
+
+    /// Older releases do not compare, and a new log cannot be old.
+    fn may_serve(&self, store: &str, level: Level) -> bool {
+        let needs_comparison = level >= Level::FOURTH && self.started.at_start > 0;
+        (!needs_comparison || self.compared.lock().contains(store)) && self.evidence.borrow().is_none()
     }
 
     /// Compares with those of these stores that lack the current number.
@@ -137,7 +158,7 @@ impl OldCopyCheck {
     }
 
     /// Compares for as long as it is polled.
-    pub(crate) async fn keep_comparing(&self, peers: &dyn Peers, stores: impl Fn() -> Vec<String>) {
+    pub(crate) async fn keep_comparing(&self, peers: &dyn Peers, stores: impl Fn() -> Vec<String>) -> Infallible {
         let mut saved = Instant::now();
         loop {
             tokio::time::sleep(INTERVAL).await;
@@ -145,6 +166,8 @@ impl OldCopyCheck {
             if saved.elapsed() >= SAVE_INTERVAL {
                 saved = Instant::now();
                 self.save().await;
+                // For a store that has restarted and does not know the address of this one.
+                self.sent.lock().clear();
             }
         }
     }
@@ -166,10 +189,11 @@ impl OldCopyCheck {
         self.evidence.borrow().clone()
     }
 
-    /// Returns when there is [`Self::evidence`].
-    pub(crate) async fn until_found(&self) {
+    /// Waits for the [`Self::evidence`].
+    pub(crate) async fn until_found(&self) -> String {
         // It cannot fail: the sender lives as long as `self`.
         drop(self.evidence.subscribe().wait_for(Option::is_some).await);
+        self.evidence().unwrap_or_default()
     }
 }
 
@@ -199,8 +223,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let is_refused = |a: &OldCopyCheck, replica, writes| {
             let b = process(&folder.path().join("b"), replica, writes);
+            assert_eq!(b.may_serve("a", Level::NEWEST), b.started.at_start == 0, "before the comparison");
             a.receive("b", &b.marks_for("a"));
             b.receive("a", &a.marks_for("b"));
+            assert_eq!(b.may_serve("a", Level::NEWEST), b.evidence().is_none());
             b.evidence().is_some()
         };
         let a = process(folder.path(), 1, (0, 0));

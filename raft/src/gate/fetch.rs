@@ -92,6 +92,8 @@ impl Gate {
 
     /// Fetches a blob from the first source that has an intact copy.
     pub(crate) async fn fetch(self: &Arc<Self>, sources: &[Source], blob: BlobId, urgency: Urgency) -> Fetched {
+        // Counted here, because the append may join a fetch that began without it.
+        let _awaited = (urgency == Urgency::Commit).then(|| Part::of(&self.awaited.blobs, 1));
         let mut failed = FetchError::NotFound;
         for source in sources {
             match self.fetch_from(source, blob, urgency).await {
@@ -171,7 +173,6 @@ impl Gate {
         done: watch::Sender<Option<Fetched>>,
     ) {
         let gate = self.clone();
-        let awaited = (*urgency.borrow() == Urgency::Commit).then(|| Part::of(&self.awaited.blobs, 1));
         tokio::spawn(async move {
             let outcome = gate.get(&source, blob, &mut urgency).await;
             let from = &source.node;
@@ -188,7 +189,6 @@ impl Gate {
             }
             gate.note(from, &outcome);
             gate.fetches.lock().remove(&(blob, source.may_fetch()));
-            drop(awaited);
             done.send_replace(Some(outcome));
         });
     }

@@ -23,18 +23,21 @@ TEST_PACKAGES := curl swaks libnet-ssleay-perl isync fetchmail mutt strace libpy
 
 # Everything but examples, which clippy checks and nothing runs.
 TESTED := --lib --bins --tests
+# Three for each core: see the profile `all` in .config/nextest.toml.
+SLOTS = $$((3 * $$(nproc)))
 
 .PHONY: help demo sites release test bench bench-sending bench-cluster bench-attacks bench-latency bench-growth format-check lint docs build rocksdb build-deps test-deps
 
 help: ## Say what there is
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
+demo: BUILD_OPTIONS := --config .config/demo.toml
 demo: build ## Build, start three sites and a gateway on loopback and say how to use them
 	@$(CARGO_TARGET_DIR)/debug/securanet demo --directory "$(DEMO_DIR)"
 
 # With a test selected, dependencies are compiled as `make test` needs them, and not again there.
 build: rocksdb ## Build the server
-	@.ci/step "Build the server" cargo build --locked --workspace --bin securanet --test version
+	@.ci/step "Build the server" cargo build --locked --workspace --bin securanet --test version $(BUILD_OPTIONS)
 
 # The CPUs that this binary runs on; it checks them when it starts.
 release: export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS := -Ctarget-cpu=x86-64-v2 -Ctarget-feature=+pclmulqdq
@@ -52,7 +55,7 @@ sites: build ## Start a cluster in three sites on loopback, with links that can 
 test: build-deps test-deps format-check rocksdb lint docs ## Install what the tests need and run them all, cheapest first
 	@.ci/step "Build the server and its tests" cargo build --locked --workspace $(TESTED)
 	@.ci/step "Build the previous release, for upgrade tests" .ci/release
-	@.ci/step "Run the tests" cargo nextest run --locked --workspace $(TESTED) --no-fail-fast $(NEXTEST_ARGS)
+	@.ci/step "Run the tests" cargo nextest run --locked --workspace $(TESTED) --no-fail-fast --profile all --test-threads $(SLOTS) $(NEXTEST_ARGS)
 
 format-check:
 	@.ci/step "Check the format" cargo fmt --all --check

@@ -23,9 +23,10 @@ const STOP_PATIENCE: Duration = Duration::from_secs(45);
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct ShutdownSettings {
     /// A store waits up to this time until no other store is stopping and all groups keep a majority without it; with 0 it
-    /// does not request that permit.
+    /// does not request that permit. Default: 0.
     pub(crate) permit_wait_seconds: u32,
     /// The node reports that it is not ready and serves for this time, so that load balancers stop sending it new clients.
+    /// Default: 0.
     pub(crate) delay_seconds: u32,
 }
 

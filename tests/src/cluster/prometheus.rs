@@ -52,7 +52,8 @@ impl Prometheus {
     pub fn scrape(&self, sites: &Sites) -> anyhow::Result<()> {
         let targets: BTreeSet<String> =
             sites.all_nodes().filter_map(|node| Some(node.address("admin")?.to_string())).collect();
-        fs::write(self.folder.path().join("targets.json"), json!([{ "targets": targets }]).to_string())?;
+        fs::write(self.folder.path().join("targets"), json!([{ "targets": targets }]).to_string())?;
+        fs::rename(self.folder.path().join("targets"), self.folder.path().join("targets.json"))?;
         self.wait("all nodes are scraped", || self.labels("up==1", "instance").is_superset(&targets))
     }
 

@@ -92,12 +92,13 @@ impl Fixture {
 
     /// Waits until all recipients of an item have a final result and the DSNs are sent.
     async fn ended(&self, item: u64) -> ItemView {
-        for _ in 0..1_000_000 {
+        for round in 0..16_000 {
             let view = self.item(item).await;
             if view.recipients.iter().all(|recipient| recipient.end_notified || recipient.state == State::Delivered) {
                 return view;
             }
-            sleep(Duration::from_millis(500)).await;
+            // Longer and longer: some tests wait for days of paused time.
+            sleep(Duration::from_millis(500.max(4 * round))).await;
         }
         panic!("item {item} has no end: {:?}", self.item(item).await);
     }

@@ -33,19 +33,25 @@ async fn breaking_connections_lose_and_duplicate_no_requests() {
     let ann = owner(&store, "a.example").await;
     let ingested = put(&store, b"Subject: x\r\n\r\ntext\r\n").await.expect("stored");
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let done = Arc::new(std::sync::atomic::AtomicU32::new(0));
     let appending = (0..20).map(|_| {
-        let (store, ingested, stop) = (store.clone(), ingested.clone(), stop.clone());
+        let (store, ingested, stop, done) = (store.clone(), ingested.clone(), stop.clone(), done.clone());
         tokio::spawn(async move {
             let mut uids = Vec::new();
             while !stop.load(std::sync::atomic::Ordering::Relaxed) {
                 uids.push(appended(store.execute(append(&ann, ingested.clone())).await));
+                done.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
             uids
         })
     });
     let appending: Vec<_> = appending.collect();
-    for _ in 0..25 {
+    for round in 1..=25 {
         sleep(Duration::from_millis(60)).await;
+        eventually("requests succeed between the cuts", || {
+            done.load(std::sync::atomic::Ordering::Relaxed) >= 5 * round
+        })
+        .await;
         proxy.cut();
     }
     stop.store(true, std::sync::atomic::Ordering::Relaxed);

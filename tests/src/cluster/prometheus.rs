@@ -78,8 +78,13 @@ impl Prometheus {
         self.wait(&format!("{alerts:?} are inactive"), || !alerts.iter().any(|alert| self.is_active(alert)))
     }
 
+    /// Waits until a query, which is encoded for a URL, finds no group.
+    pub fn await_no_group(&self, query: &str) -> anyhow::Result<()> {
+        self.wait(query, || self.labels(query, "group").is_empty())
+    }
+
     /// Whether an alert is pending or firing.
-    pub fn is_active(&self, alert: &str) -> bool {
+    fn is_active(&self, alert: &str) -> bool {
         self.labels("ALERTS", "alertname").contains(&format!("Securanet{alert}"))
     }
 

@@ -220,9 +220,12 @@ fn replicas_fall_behind(sites: &Sites, prometheus: &Prometheus) -> anyhow::Resul
         deliver(sites, &["ida"], 1100, 0)
     })?;
     prometheus.fires(&["ReplicaHollow", "VotersMissing"], || {
+        a.cli(&["node", "remove", "c", "--force"], "")?;
+        deliver(sites, &["ida"], 10, 300)?;
+        // Once the log is purged, the new replica gets a snapshot.
+        prometheus.await_no_group("securanet_group_log_bytes%3E50000")?;
         fs::remove_dir_all(c.data())?;
         c.cli(&["join", "--token", a.cli(&["node", "replace", "c"], "")?.trim()], "")?;
-        deliver(sites, &["ida"], 5, 300)?;
         narrow();
         c.start()?;
         prometheus.scrape(sites)

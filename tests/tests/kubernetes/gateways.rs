@@ -32,7 +32,7 @@ fn gateways_restart_with_a_rotated_secret_and_refuse_no_connection() {
             mail.await_reason("gateway", "the enrolment secret was revoked")?;
             fs::write(mail.folder.join("settings/secrets/gateway"), "another secret, saved under Windows\r\n")?;
             let mut objects = mail.apply()?;
-            for _ in 0..parameter("SECURANET_PODS_RESTARTS", 1).div_ceil(replicas) {
+            while runner.history("gateway").len() < replicas + parameter("SECURANET_PODS_RESTARTS", 1) {
                 let gateways = object(&mut objects, "Deployment", "gateway");
                 gateways["spec"]["replicas"] = replicas.into();
                 gateways["spec"]["strategy"]["rollingUpdate"]["maxSurge"] = replicas.into();

@@ -11,10 +11,7 @@ use std::{
 
 use openraft::{async_runtime::watch::WatchReceiver, errors::ForwardToLeader};
 use parking_lot::Mutex;
-use securanet_model::{
-    Answer, Execute, Freshness, GroupId, Query, ReplicaId, Reply, StoreError, UnixMillis, account::AccountQuery,
-    delivery::QueueQuery, directory::DirectoryQuery, limits, outbound::OutboundQuery,
-};
+use securanet_model::{Answer, Execute, Freshness, GroupId, Query, ReplicaId, Reply, StoreError, UnixMillis, limits};
 use tokio::{
     sync::{Semaphore, watch},
     time::timeout,
@@ -27,9 +24,9 @@ use crate::{
     gate::Gate,
     log::GroupLog,
     network::{GroupNetwork, Network, QuorumAcks},
+    query,
     read_index::ReadIndexRequests,
     retention::{LogSituation, Slowest},
-    runtime,
     settings::Clock,
     state::{IncomingSnapshot, Replica, StateMachine},
     status::GroupStatus,
@@ -44,8 +41,6 @@ pub(crate) type GroupRaft = openraft::Raft<TypeConfig, StateMachine>;
 const PURGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A purge that has not happened after this long has been put off.
 const PURGE_PUT_OFF: Duration = Duration::from_secs(1);
-/// A query that may read more rows than this goes to a thread that may block.
-const INLINE_ROWS_MAX: u32 = 100;
 
 /// One group of this node.
 pub(crate) struct Group {
@@ -268,12 +263,7 @@ impl Group {
     /// Runs a query on the current state, once it is as recent as requested; also returns the applied index.
     pub(crate) async fn query(&self, query: Query, freshness: Freshness) -> Result<(Answer, u64), StoreError> {
         self.catch_up(freshness).await?;
-        if reads_much(&query) {
-            let replica = self.replica.clone();
-            let answered = runtime::spawn_blocking(move || answer(&replica, &query)).await;
-            return answered.map_err(|error| StoreError::Internal(error.to_string()))?;
-        }
-        answer(&self.replica, &query)
+        query::answer(&self.replica, query).await
     }
 
     /// Whether this replica leads and is the only voter.
@@ -441,47 +431,4 @@ fn check_together(log: &GroupLog, replica: &Replica) -> Result<(), RaftError> {
         );
     }
     Ok(())
-}
-
-fn answer(replica: &Replica, query: &Query) -> Result<(Answer, u64), StoreError> {
-    // Read before the view is taken, so the view is at least this recent.
-    let index = replica.applied().map_or(0, |id| id.index);
-    let (view, space) = replica.view();
-    let answered = securanet_engine::answer(&*view, space, query);
-    let answer = answered.map_err(|error| RaftError::Engine { group: replica.group(), error })?;
-    Ok((answer, index))
-}
-
-/// Whether answering may read so many rows that it would delay other tasks of the thread.
-fn reads_much(query: &Query) -> bool {
-    match query {
-        Query::Account(_, query) => match query {
-            AccountQuery::States { rows_max, .. }
-            | AccountQuery::Messages { rows_max, .. }
-            | AccountQuery::ChangeLog { rows_max, .. } => *rows_max > INLINE_ROWS_MAX,
-            AccountQuery::Page(page) => page.rows_max() > u64::from(INLINE_ROWS_MAX),
-            AccountQuery::Changes { .. }
-            | AccountQuery::Mailboxes
-            | AccountQuery::DanglingSubscriptions
-            | AccountQuery::Instances(_) => true,
-            _ => false,
-        },
-        Query::Directory(query) => matches!(
-            query,
-            DirectoryQuery::Domains(_)
-                | DirectoryQuery::Accounts(..)
-                | DirectoryQuery::Aliases(_)
-                | DirectoryQuery::Lists(_)
-                | DirectoryQuery::Policies
-                | DirectoryQuery::TlsReportsDue { .. }
-                | DirectoryQuery::TlsReportDomains { .. }
-        ),
-        Query::Queue(query) => matches!(query, QueueQuery::Pending { .. } | QueueQuery::Held { .. }),
-        Query::BlobsReachable(blobs) => blobs.len() > INLINE_ROWS_MAX as usize,
-        Query::Blobs { .. } | Query::DomainUsage => true,
-        Query::Outbound(query) => {
-            !matches!(query, OutboundQuery::Content(_) | OutboundQuery::Envelope(_) | OutboundQuery::Depth)
-        }
-        Query::Totals => false,
-    }
 }

@@ -50,6 +50,7 @@ pub mod metric;
 mod missing_blobs;
 mod network;
 pub mod placement;
+mod query;
 mod read_index;
 pub mod recover;
 pub mod retention;

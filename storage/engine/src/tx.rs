@@ -49,6 +49,11 @@ impl<'a> ReadView<'a> {
         Ok(self.read.get(key)?.is_some())
     }
 
+    /// The raw value of a key.
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+        Ok(self.read.get(key)?)
+    }
+
     /// The value of a key, decoded.
     pub(crate) fn get_record<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, EngineError> {
         self.read.get(key)?.map(|value| record::decode(&value)).transpose().map_err(Into::into)

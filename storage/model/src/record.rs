@@ -3,7 +3,7 @@
 //! Everything written to disk or sent to other nodes starts with its version. A record with an unknown version is an
 //! error and is never skipped, because the reader does not know what it would lose.
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 /// The version that this code writes.
 pub const VERSION: u8 = 1;
@@ -46,7 +46,7 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, mut buffer: Vec<u8>) -> Vec
 ///
 /// # Errors
 /// [`RecordError`] if it is empty, of an unknown version, or damaged.
-pub fn decode<T: DeserializeOwned>(record: &[u8]) -> Result<T, RecordError> {
+pub fn decode<'a, T: Deserialize<'a>>(record: &'a [u8]) -> Result<T, RecordError> {
     match record.split_first() {
         None => Err(RecordError::Empty),
         Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|error| RecordError::Damaged(error.to_string())),

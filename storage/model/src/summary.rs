@@ -24,39 +24,41 @@ pub struct Summary {
 }
 
 /// RFC 9051 envelope. `None` is NIL; a field that is present but empty is `Some` of an empty value.
+///
+/// `Envelope<&[u8]>` is decoded from the same record without copying its texts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Envelope {
+pub struct Envelope<Text = Vec<u8>> {
     /// Date as written.
-    pub date: Option<Vec<u8>>,
+    pub date: Option<Text>,
     /// Subject as written.
-    pub subject: Option<Vec<u8>>,
+    pub subject: Option<Text>,
     /// From.
-    pub from: Vec<EnvelopeAddress>,
+    pub from: Vec<EnvelopeAddress<Text>>,
     /// Sender; From if the message has none (RFC 9051 requires it).
-    pub sender: Vec<EnvelopeAddress>,
+    pub sender: Vec<EnvelopeAddress<Text>>,
     /// Reply-To; From if the message has none.
-    pub reply_to: Vec<EnvelopeAddress>,
+    pub reply_to: Vec<EnvelopeAddress<Text>>,
     /// To.
-    pub to: Vec<EnvelopeAddress>,
+    pub to: Vec<EnvelopeAddress<Text>>,
     /// Cc.
-    pub cc: Vec<EnvelopeAddress>,
+    pub cc: Vec<EnvelopeAddress<Text>>,
     /// Bcc.
-    pub bcc: Vec<EnvelopeAddress>,
+    pub bcc: Vec<EnvelopeAddress<Text>>,
     /// In-Reply-To as written.
-    pub in_reply_to: Option<Vec<u8>>,
+    pub in_reply_to: Option<Text>,
     /// Message-ID as written.
-    pub message_id: Option<Vec<u8>>,
+    pub message_id: Option<Text>,
 }
 
 /// One address of an envelope. A group starts with `host` absent and `mailbox` its name, and ends with both absent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct EnvelopeAddress {
+pub struct EnvelopeAddress<Text = Vec<u8>> {
     /// Display name as written, unquoted.
-    pub name: Option<Vec<u8>>,
+    pub name: Option<Text>,
     /// Local part, or a group's name.
-    pub mailbox: Option<Vec<u8>>,
+    pub mailbox: Option<Text>,
     /// Domain.
-    pub host: Option<Vec<u8>>,
+    pub host: Option<Text>,
 }
 
 /// Parameters of a type or a disposition: name in lower case, value unquoted and unfolded.

@@ -5,20 +5,19 @@ use std::ops::ControlFlow;
 use securanet_kv::Direction;
 use securanet_model::{
     BlobId, EmailId, MailboxId, ModSeq, Uid,
-    account::{
-        AccountAnswer, AccountQuery, AccountRef, AccountRefusal, Changes, Message, MessageContent, MessageState, UidSet,
-    },
+    account::{AccountAnswer, AccountQuery, AccountRef, AccountRefusal, Changes, MessageContent, MessageState, UidSet},
 };
 
 use super::{
     change::{Step, row_of},
     change_log, info, instances, maildrop, names,
-    records::{Email, EmailContent, EmailHead, Instance, MailboxCounters},
+    records::{EmailContent, EmailHead, Instance, MailboxCounters},
     tables::AccountKeys,
     tombstones, usage,
 };
 use crate::{EngineError, keys::Table, tx::ReadView};
 
+mod messages;
 mod page;
 
 /// Maximum rows in an answer with message states or change log entries.
@@ -46,8 +45,12 @@ pub(super) fn answer(view: &ReadView<'_>, account: AccountRef, query: &AccountQu
         }
         AccountQuery::Messages { mailbox, uids, with_summary, rows_max } => {
             let found = first_instances(view, keys, *mailbox, uids, (*rows_max).clamp(1, MESSAGES_MAX))?;
-            let messages = found.into_iter().map(|(uid, each)| message(view, keys, uid, each, *with_summary));
-            AccountAnswer::Messages(messages.collect::<Result<_, _>>()?)
+            let mut all = Vec::with_capacity(found.len());
+            let _complete = messages::visit(view, keys, &found, *with_summary, |message| {
+                all.push(message);
+                ControlFlow::Continue(())
+            })?;
+            AccountAnswer::Messages(all)
         }
         AccountQuery::Changes { mailbox, since } => changes(view, keys, *mailbox, *since)?,
         AccountQuery::Quota => AccountAnswer::Quota(usage::of_account(&row)),
@@ -85,31 +88,6 @@ fn first_instances(
 
 fn state(uid: Uid, instance: Instance) -> MessageState {
     MessageState { uid, modseq: instance.modseq, flags: instance.flags, email: instance.email }
-}
-
-fn message(
-    view: &ReadView<'_>,
-    keys: AccountKeys,
-    uid: Uid,
-    instance: Instance,
-    with_summary: bool,
-) -> Result<Message, EngineError> {
-    let key = keys.email(Table::Email, instance.email);
-    let (head, summary) = if with_summary {
-        view.get_record::<Email>(&key)?.map(|email| (email.head, Some(email.summary)))
-    } else {
-        view.get_record::<EmailHead>(&key)?.map(|head| (head, None))
-    }
-    .ok_or_else(|| missing(keys, instance.email))?;
-    Ok(Message {
-        thread: head.thread,
-        size_bytes: head.size_bytes,
-        prefix_size_bytes: head.prefix_size_bytes,
-        internal_date: head.internal_date,
-        saved_date: instance.saved_date,
-        summary,
-        state: state(uid, instance),
-    })
 }
 
 /// Changes in a mailbox after `since` (RFC 7162 3.1.4, 3.2.5).

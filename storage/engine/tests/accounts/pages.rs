@@ -59,6 +59,26 @@ fn states_with_many_long_keywords_are_paged() {
 }
 
 #[test]
+fn messages_have_their_own_rows_whatever_the_order_of_email_ids() {
+    let mut world = World::with_account();
+    for size_bytes in 1..=300 {
+        append(&mut world, 1, &NewMessage { size_bytes, ..message(1) }, "");
+    }
+    let uids = |numbers: &[u32]| UidSet::from_uids(numbers.iter().copied().map(Uid::new));
+    let mut expected: Vec<u32> = (1..=300).collect();
+    // Ids with small and with large gaps, repeated ones and descending ones.
+    for copied in [(1..300).step_by(3).collect(), (1..300).step_by(20).collect(), vec![9], vec![9], vec![8]] {
+        world.change(1, AccountCommand::Copy { mailbox: INBOX, uids: uids(&copied), to: INBOX });
+        expected.extend(copied);
+    }
+    for with_summary in [false, true] {
+        let answer = page(&world, PageQuery::Messages { mailbox: INBOX, uids: UidSet::all(), with_summary });
+        let AccountAnswer::Messages(messages) = answer else { panic!("{answer:?}") };
+        assert!(messages.iter().map(|message| message.size_bytes).eq(expected.iter().copied().map(u64::from)));
+    }
+}
+
+#[test]
 fn messages_with_large_summaries_are_paged_with_at_least_one() {
     let mut world = World::with_account();
     let large = NewMessage { summary: Sealed::plain(1, vec![7; PAGE_SIZE_BYTES_MAX + 5]), ..message(1) };

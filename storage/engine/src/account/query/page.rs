@@ -18,12 +18,14 @@ use super::{
         tables::AccountKeys,
         tombstones,
     },
-    message, no_instance, state,
+    messages, no_instance, state,
 };
 use crate::{EngineError, keys::Table, tx::ReadView};
 
 /// Size of a row without keywords and summary.
 const ROW_SIZE_BYTES: usize = 32;
+/// Instances whose email rows are read together. Those that do not fit into the page are read again for the next one.
+const BATCH_ROWS: usize = 64;
 /// Size of a range of UIDs.
 const RANGE_SIZE_BYTES: usize = 8;
 
@@ -65,14 +67,20 @@ pub(super) fn answer(view: &ReadView<'_>, keys: AccountKeys, query: &PageQuery) 
             Ok(AccountAnswer::States(states))
         }
         PageQuery::Messages { mailbox, uids, with_summary } => {
-            let mut messages = Vec::new();
+            let (mut page, mut batch) = (Vec::new(), Vec::new());
+            let mut add = |batch: Vec<(Uid, Instance)>| {
+                messages::visit(view, keys, &batch, *with_summary, |message| {
+                    size.add_message(&message);
+                    page.push(message);
+                    size.flow()
+                })
+            };
             visit(view, keys, *mailbox, uids, |uid, instance| {
-                let message = message(view, keys, uid, instance, *with_summary)?;
-                size.add_message(&message);
-                messages.push(message);
-                Ok(size.flow())
+                batch.push((uid, instance));
+                if batch.len() < BATCH_ROWS { Ok(ControlFlow::Continue(())) } else { add(std::mem::take(&mut batch)) }
             })?;
-            Ok(AccountAnswer::Messages(messages))
+            let _is_full = add(batch)?;
+            Ok(AccountAnswer::Messages(page))
         }
         PageQuery::Changes { mailbox, since } => changes(view, keys, *mailbox, *since),
     }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use securanet_gateway::{any_letter_case, model::DomainName};
+use securanet_imap::MESSAGE_LIST_CACHE_BYTES;
 use securanet_raft::{CACHE_BYTES, CACHE_BYTES_MIN};
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
@@ -57,6 +58,9 @@ pub(crate) struct Config {
     /// Limits of the store.
     #[serde(default)]
     pub(crate) store: Store,
+    /// The IMAP service of a gateway.
+    #[serde(default)]
+    pub(crate) imap: Imap,
     /// The admin API.
     #[serde(default)]
     pub(crate) admin: Admin,
@@ -108,6 +112,20 @@ impl Default for Store {
             disk_reserve_bytes: 1 << 30,
             cache_bytes: CACHE_BYTES,
         }
+    }
+}
+
+/// The IMAP service of a gateway.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Imap {
+    /// Memory for the message lists of recently opened mailboxes, in bytes: 20 for each message. 0 disables the cache.
+    pub(crate) message_list_cache_bytes: usize,
+}
+
+impl Default for Imap {
+    fn default() -> Self {
+        Self { message_list_cache_bytes: MESSAGE_LIST_CACHE_BYTES }
     }
 }
 

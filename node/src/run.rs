@@ -209,8 +209,11 @@ async fn listeners(
         tasks.spawn(local.serve(path.clone()));
     }
     let submission: Arc<dyn Protocol> = submission;
-    let imap_settings =
-        ImapSettings { message_size_bytes_max: config.store.message_size_bytes_max, ..ImapSettings::default() };
+    let imap_settings = ImapSettings {
+        message_size_bytes_max: config.store.message_size_bytes_max,
+        message_list_cache_bytes: config.imap.message_list_cache_bytes,
+        ..ImapSettings::default()
+    };
     let imap: Arc<dyn Protocol> = Arc::new(Imap::new(client.clone(), authenticator.clone(), imap_settings));
     let pop3: Arc<dyn Protocol> = Pop3::new(client.clone(), authenticator);
     let limit = ConnectionLimit::new(open_files::connections_max());

@@ -1,5 +1,5 @@
 //! Shared parts of the protocol gateways: store access, listeners, TLS, the PROXY protocol, limits, authentication,
-//! SRS.
+//! message lists, local delivery.
 //!
 //! A gateway is stateless: neither this crate nor those above it depend on the storage engine, the key-value store or
 //! Raft. They use the trait [`store::Store`]: [`remote`] reaches stores over the network, and a node that is a store
@@ -11,14 +11,15 @@ pub mod client;
 pub mod clock;
 pub mod connection;
 mod connection_setup;
-pub mod deposit;
 pub mod error;
 pub mod fuzz;
 pub mod handshake;
 pub mod line;
 pub mod line_endings;
 pub mod listener;
+pub mod local_delivery;
 pub mod login;
+pub mod message_list;
 pub mod metric;
 pub mod name;
 pub mod origin;
@@ -32,8 +33,14 @@ pub mod srs;
 pub mod steps;
 pub mod store;
 mod stream;
+#[cfg(test)]
+mod test_shards;
 pub mod tls;
 pub mod visible;
+
+/// The earlier name of [`local_delivery`].
+#[doc(hidden)]
+pub use local_delivery as deposit;
 
 /// Connections between nodes, for the code that sets up a process.
 pub use securanet_wire::link;

@@ -15,6 +15,8 @@
 //! | `securanet_login_remembered_total` | counter | logins answered from the cache of verified credentials |
 //! | `securanet_login_delay_seconds` | histogram | delay imposed on an attempt |
 //! | `securanet_logins_ended_total` | counter: reason | accounts whose open sessions were closed: `credentials`, `suspended`, `deleted`, `moved`, `policy` |
+//! | `securanet_message_lists_opened_total` | counter: outcome | opened mailboxes whose cached message list was `unchanged`, was `updated` with changes, or had to be `read` |
+//! | `securanet_message_lists_bytes` | gauge | memory of the cached message lists |
 //! | `securanet_senders_replaced_total` | counter | forwarded copies whose sender was replaced by the postmaster, because the SRS address would have been too long; counted at RCPT, and again if the mail was queued |
 //! | `securanet_store_reachable` | gauge: store (its address) | 1 if this gateway is connected to the store, else 0; NaN after the store was removed |
 //! | `securanet_store_missed_tries_total` | counter: store | failed requests to a store: it was unreachable, without quorum, out of space, or not the leader |
@@ -36,6 +38,8 @@ const LOGIN_HASH_SECONDS: &str = "securanet_login_hash_seconds";
 const LOGIN_REMEMBERED: &str = "securanet_login_remembered_total";
 const LOGIN_DELAY: &str = "securanet_login_delay_seconds";
 const LOGIN_ENDED: &str = "securanet_logins_ended_total";
+const LISTS_OPENED: &str = "securanet_message_lists_opened_total";
+const LISTS_BYTES: &str = "securanet_message_lists_bytes";
 const SENDERS_REPLACED: &str = "securanet_senders_replaced_total";
 const STORE_REACHABLE: &str = "securanet_store_reachable";
 const STORE_MISSED: &str = "securanet_store_missed_tries_total";
@@ -59,8 +63,18 @@ pub fn describe() {
         SENDERS_REPLACED,
         "forwarded copies whose sender was replaced by the postmaster, because the SRS address would have been too long"
     );
+    describe_counter!(LISTS_OPENED, "opened mailboxes, by the state of their cached message list");
+    describe_gauge!(LISTS_BYTES, Unit::Bytes, "memory of the cached message lists");
     describe_gauge!(STORE_REACHABLE, "whether this gateway is connected to the store");
     describe_counter!(STORE_MISSED, "failed requests to a store");
+}
+
+pub(crate) fn message_list_opened(outcome: &'static str) {
+    counter!(LISTS_OPENED, "outcome" => outcome).increment(1);
+}
+
+pub(crate) fn message_lists_size(bytes: usize) {
+    gauge!(LISTS_BYTES).set(bytes as f64);
 }
 
 pub(crate) fn sender_replaced() {

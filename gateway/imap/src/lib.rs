@@ -5,8 +5,8 @@
 //! execute commands; `mailbox` is a session's view of its mailbox; `search` evaluates keys that need the content of
 //! messages.
 //!
-//! The gateway stores nothing. Across sessions it remembers only which messages were already reported as `\Recent`. A
-//! response that promises something is sent after the commit of the store (promise P1).
+//! The gateway stores nothing. Across sessions it caches message lists, and remembers which messages were already
+//! reported as `\Recent`. A response that promises something is sent after the commit of the store (promise P1).
 //!
 //! Invariants: commands are answered in order; sequence numbers change only where RFC 9051 7.5.1 permits it; no message
 //! is held in memory as a whole; every wait for a client has a timeout.
@@ -32,17 +32,22 @@ use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
     login::Authenticator,
+    message_list::MessageLists,
     store::BoxFuture,
 };
 use tracing::Instrument as _;
 
-pub use crate::{error::ImapError, settings::ImapSettings};
+pub use crate::{
+    error::ImapError,
+    settings::{ImapSettings, MESSAGE_LIST_CACHE_BYTES},
+};
 
 /// The IMAP service of a node: one for all its listeners.
 pub struct Imap {
     store: StoreClient,
     authenticator: Arc<Authenticator>,
     settings: ImapSettings,
+    lists: MessageLists,
     recents: mailbox::Recents,
     searches: search::Searches,
     /// Limits the listings of accounts with thousands of mailboxes.
@@ -55,7 +60,8 @@ impl Imap {
     pub fn new(store: StoreClient, authenticator: Arc<Authenticator>, settings: ImapSettings) -> Self {
         let searches = search::Searches::new(settings.searches_per_account_max);
         let listings = per_account::PerAccount::new(command::list::LARGE_LISTINGS_MAX);
-        Self { store, authenticator, settings, recents: mailbox::Recents::default(), searches, listings }
+        let lists = MessageLists::new(settings.message_list_cache_bytes);
+        Self { store, authenticator, settings, lists, recents: mailbox::Recents::default(), searches, listings }
     }
 }
 

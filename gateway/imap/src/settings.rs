@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use securanet_gateway::model::limits;
 
+/// Default of [`ImapSettings::message_list_cache_bytes`]: enough for 3.3 million messages.
+pub const MESSAGE_LIST_CACHE_BYTES: usize = 64 << 20;
+
 /// Settings of the IMAP service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImapSettings {
@@ -25,6 +28,8 @@ pub struct ImapSettings {
     pub failed_logins_max: u32,
     /// Concurrent searches in message content per account; further ones wait.
     pub searches_per_account_max: usize,
+    /// Memory for the message lists of open and recently opened mailboxes.
+    pub message_list_cache_bytes: usize,
 }
 
 impl Default for ImapSettings {
@@ -38,6 +43,7 @@ impl Default for ImapSettings {
             bad_commands_max: 20,
             failed_logins_max: 5,
             searches_per_account_max: 4,
+            message_list_cache_bytes: MESSAGE_LIST_CACHE_BYTES,
         }
     }
 }

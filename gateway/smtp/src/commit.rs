@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use securanet_gateway::{
     client,
+    local_delivery::{CopyResult, Deferral},
     model::{Command, GroupId, ReversePath, StoreError, TenantId, content::Ingested, limits},
     store::Executed,
 };
@@ -19,7 +20,7 @@ use crate::{
     grammar::Reply,
     incoming::Sinks,
     metric,
-    plan::{CopyResult, MessageInfo, Plan},
+    plan::{MessageInfo, Plan},
     server::Smtp,
     store_error, trace,
 };
@@ -199,13 +200,19 @@ impl Commit<'_> {
                 None => store_error::no_commit(),
             },
             Some(CopyResult::AccountMoved) => Reply::new(451, (3, 0), "Mailbox is being moved, try again later"),
-            Some(CopyResult::Deferred(why)) => Reply::new(451, (3, 0), *why),
-            Some(CopyResult::Failed(error)) => {
-                tracing::warn!(mail = self.id, %error, "message not committed");
-                store_error::of_store(error)
+            Some(CopyResult::Deferred(Deferral::NoUidsLeft)) => Reply::new(451, (3, 0), "Mailbox has no free UIDs"),
+            Some(CopyResult::Deferred(Deferral::WindowFull(_))) => {
+                Reply::new(451, (3, 0), "Mail queue full, try again later")
             }
+            Some(CopyResult::Refused(why)) => self.failed(&StoreError::Internal(format!("delivery refused: {why}"))),
+            Some(CopyResult::Failed(error)) => self.failed(error),
             // Every target has forwarded the message before.
             None => mail_loop(),
         }
+    }
+
+    fn failed(&self, error: &StoreError) -> Reply {
+        tracing::warn!(mail = self.id, %error, "message not committed");
+        store_error::of_store(error)
     }
 }

@@ -4,11 +4,14 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use securanet_gateway::model::{
-    Address, GroupId, ReversePath, TenantId, UnixMillis,
-    directory::LocalRecipient,
-    limits,
-    outbound::{DeliverBy, Origin},
+use securanet_gateway::{
+    local_delivery::{self, ForwardedRecipient, quota_account},
+    model::{
+        GroupId, TenantId, UnixMillis,
+        directory::LocalRecipient,
+        limits,
+        outbound::{DeliverBy, Origin},
+    },
 };
 
 use crate::{
@@ -47,22 +50,6 @@ pub(crate) enum Accepted {
         /// The destination of its queue entry.
         destination: String,
     },
-}
-
-/// A remote address that mail for a local address is forwarded to. This is not open relaying: an account's forwarding,
-/// an alias or a mailing list was configured to do it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ForwardedRecipient {
-    pub(crate) to: Address,
-    /// The envelope sender of the forwarded mail.
-    pub(crate) sender: ReversePath,
-    /// The local address that forwards it.
-    pub(crate) by: Address,
-    /// The tenant that stores its content.
-    pub(crate) tenant: TenantId,
-    /// The group whose queue has it.
-    pub(crate) group: GroupId,
-    pub(crate) through_list: bool,
 }
 
 /// The queue for outgoing mail of a submitter.
@@ -119,11 +106,12 @@ pub(crate) struct Recipient {
 }
 
 impl Recipient {
-    /// Whether to enforce the account's quota. Not for a member of a mailing list among others, since the client could
-    /// not be told which one is full.
-    pub(crate) fn enforces_quota(&self) -> bool {
-        let Accepted::Local { accounts, onward, role: false } = &self.accepted else { return false };
-        matches!(accounts.as_slice(), [account] if onward.iter().all(|onward| onward.by == account.address))
+    /// Its accounts, for the plan of local delivery.
+    pub(crate) fn local(&self) -> local_delivery::Recipient<'_> {
+        let (accounts, onward) = (self.accepted.accounts(), self.accepted.onward());
+        let is_role = matches!(self.accepted, Accepted::Local { role: true, .. });
+        let has_quota = quota_account(accounts, onward.iter().map(|onward| &onward.by), is_role).is_some();
+        local_delivery::Recipient { address: &self.rcpt.recipient, accounts, has_quota }
     }
 }
 
@@ -262,7 +250,7 @@ pub(crate) fn too_many() -> Reply {
 
 #[cfg(test)]
 mod tests {
-    use securanet_gateway::model::{AccountId, DomainId, Epoch};
+    use securanet_gateway::model::{AccountId, Address, DomainId, Epoch};
 
     use super::*;
     use crate::grammar::{Command, command};

@@ -13,17 +13,18 @@
 //! | address that expands to too many recipients, or is nested too deeply | 451 4.3.5 |
 //! | store unavailable | 451 4.3.0 |
 //!
-//! `postmaster` (with or without a domain) and `abuse` are always accepted. If no account has the address, the mail
-//! goes to the cluster's postmaster (RFC 5321 4.5.1, RFC 2142 4). For forwarded mail the envelope sender is determined
-//! here: the owner of a mailing list (RFC 5321 3.9.2), the original sender if it is local, else an SRS address. A
-//! bounce to an SRS address goes back to the original sender. Quotas are checked only if an address resolves to a
-//! single account, because the client could not be told which member of a list is over its quota.
+//! The rules for role addresses, quotas and forwarding are those of [`securanet_gateway::local_delivery`]. `postmaster`
+//! is also accepted without a domain. A bounce to an SRS address goes back to the original sender.
 
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     client::{AccountLocation, StoreClient},
     clock,
+    local_delivery::{
+        ForwardedRecipient, Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy, quota_account,
+        sender_to_look_up,
+    },
     model::{
         Address, GroupId, LiteralAddress, RecipientAddress, ReversePath, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, QuotaUsage},
@@ -42,7 +43,7 @@ use tokio::sync::OnceCell;
 use crate::{
     directory_cache::DirectoryCache,
     domain_usage::{self, DomainUsages},
-    envelope::{Accepted, ForwardedRecipient},
+    envelope::Accepted,
     grammar::{ForwardPath, MailFrom, RcptTo, Reply},
     store_error,
     submission::submitter::{Principal, Submitter},
@@ -52,7 +53,6 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_millis(limits::COMMIT_TIMEOUT_MILLIS);
 /// Timeout of a policy lookup. It is short, because there is a safe default without it.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(5);
-const OVER_QUOTA_POLICY: &str = "smtp.over_quota_reply";
 const SUCCESS_REPORTS_POLICY: &str = "smtp.success_reports";
 const LITERALS_POLICY: &str = "submission.address_literals";
 
@@ -153,18 +153,12 @@ impl Recipients {
         submitted: bool,
     ) -> Result<Result<Accepted, Reply>, StoreError> {
         let role = is_role(address);
-        let found = match resolution {
-            Resolution::Foreign => return Ok(Err(relay_denied())),
-            Resolution::Unknown | Resolution::Suspended if role => return self.postmaster(&mail.sender).await,
-            Resolution::Unknown => return Ok(Err(Reply::new(550, (1, 1), "User unknown"))),
-            Resolution::Suspended => {
-                return Ok(Err(Reply::new(550, (2, 1), "Mailbox disabled, not accepting messages")));
-            }
-            Resolution::TooMany(at) => return Ok(Err(too_many_targets(&address.to_string(), at))),
-            Resolution::Local(found) => found.clone(),
+        let found = match Lookup::of(address, resolution.clone()) {
+            Lookup::Found(found) => found,
+            Lookup::Postmaster => return self.postmaster(&mail.sender).await,
+            Lookup::Undeliverable(why) => return Ok(Err(undeliverable(&address.to_string(), &why))),
         };
-        if let ([account], false) = (found.accounts.as_slice(), role)
-            && found.onward.iter().all(|onward| onward.by == account.address)
+        if let Some(account) = quota_account(&found.accounts, found.onward.iter().map(|onward| &onward.by), role)
             && !self.has_free_quota(account, mail.size_bytes.unwrap_or(0)).await?
         {
             return Ok(Err(self.over_quota(account).await));
@@ -210,8 +204,7 @@ impl Recipients {
         }
     }
 
-    /// Determines the envelope senders of forwarded mail. A local sender is kept only if the mail was submitted, where
-    /// it was checked.
+    /// Determines the envelope senders of forwarded mail.
     async fn forwarded_recipients(
         &self,
         onward: Vec<ForwardingTarget>,
@@ -221,20 +214,12 @@ impl Recipients {
         if onward.is_empty() {
             return Ok(Vec::new());
         }
-        let is_local = match sender {
-            ReversePath::Address(address) if submitted => self.domain(address).await?.is_some(),
-            ReversePath::Address(_) | ReversePath::Null | ReversePath::Literal(_) => false,
+        let is_local = match sender_to_look_up(sender, submitted) {
+            Some(address) => self.domain(address).await?.is_some(),
+            None => false,
         };
         let (srs, now) = (&self.cluster().await?.srs, clock::now());
-        let forwarded_recipients = onward.into_iter().map(|onward| ForwardedRecipient {
-            sender: srs.forwarding_sender(&onward, sender, is_local, now),
-            to: onward.address,
-            by: onward.by,
-            tenant: onward.tenant,
-            group: onward.group,
-            through_list: onward.through_list,
-        });
-        Ok(forwarded_recipients.collect())
+        Ok(onward.into_iter().map(|target| ForwardedRecipient::new(target, sender, is_local, srs, now)).collect())
     }
 
     /// Resolves an SRS address to the original sender.
@@ -317,16 +302,9 @@ impl Recipients {
 
     async fn postmaster(&self, sender: &ReversePath) -> Result<Result<Accepted, Reply>, StoreError> {
         let is_enough = |found: &Resolution| matches!(found, Resolution::Local(_));
-        match self.store.resolve(DirectoryQuery::ResolvePostmaster, is_enough).await? {
-            Resolution::Local(found) => self.local(found, true, sender, false).await.map(Ok),
-            Resolution::TooMany(at) => Ok(Err(too_many_targets("postmaster", &at))),
-            other => {
-                tracing::error!(
-                    ?other,
-                    "no account receives mail for postmaster: create an account or alias postmaster"
-                );
-                Ok(Err(Reply::new(451, (3, 5), "Server configuration error: no postmaster account")))
-            }
+        match Lookup::postmaster(self.store.resolve(DirectoryQuery::ResolvePostmaster, is_enough).await?) {
+            Ok(found) => self.local(found, true, sender, false).await.map(Ok),
+            Err(why) => Ok(Err(undeliverable("postmaster", &why))),
         }
     }
 
@@ -368,12 +346,8 @@ impl Recipients {
 
     /// The reply for a message to a full account.
     pub(crate) async fn over_quota(&self, account: &LocalRecipient) -> Reply {
-        let query = DirectoryQuery::Policy(OVER_QUOTA_POLICY.to_owned(), Scope::Account(account.account));
-        let permanent = match tokio::time::timeout(POLICY_TIMEOUT, self.store.look_up(query)).await {
-            Ok(Ok(DirectoryAnswer::Policy(Some((value, _))))) => value == "552",
-            // If the policy is unknown, the failure is temporary.
-            _ => false,
-        };
+        let policy = tokio::time::timeout(POLICY_TIMEOUT, self.store.look_up(over_quota_policy(account))).await;
+        let permanent = matches!(&policy, Ok(Ok(policy)) if is_over_quota_permanent(policy));
         Reply::new(if permanent { 552 } else { 452 }, (2, 2), "Quota exceeded (mailbox for user is full)")
     }
 }
@@ -385,8 +359,17 @@ fn shard_of(address: &Address, shards: u32) -> GroupId {
     GroupId::new(1 + u32::from_be_bytes(first) % shards.max(1))
 }
 
-fn is_role(address: &Address) -> bool {
-    address.local().eq_ignore_ascii_case("postmaster") || address.local().eq_ignore_ascii_case("abuse")
+fn undeliverable(recipient: &str, why: &Undeliverable) -> Reply {
+    match why {
+        Undeliverable::Foreign => relay_denied(),
+        Undeliverable::Unknown => Reply::new(550, (1, 1), "User unknown"),
+        Undeliverable::Suspended => Reply::new(550, (2, 1), "Mailbox disabled, not accepting messages"),
+        Undeliverable::TooMany(at) => too_many_targets(recipient, at),
+        Undeliverable::NoPostmaster => {
+            tracing::error!("no account receives mail for postmaster: create an account or alias postmaster");
+            Reply::new(451, (3, 5), "Server configuration error: no postmaster account")
+        }
+    }
 }
 
 /// Accepts a remote recipient if the submitter may send there. The domain is canonical: A-labels in lower case.

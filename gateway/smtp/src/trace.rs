@@ -1,5 +1,5 @@
 //! The Received header field, which is added to every message. Return-Path and Delivered-To are per recipient: see
-//! [`securanet_gateway::deposit`].
+//! [`securanet_gateway::local_delivery`].
 //!
 //! Values that a client controls were parsed before (a [`ClientName`], a path) and cannot contain a line break. A
 //! client's name that is no valid host is recorded in a comment.

@@ -74,4 +74,5 @@ pub mod adr {
     page!(adr_0029_new_leaders_know_the_end_of_logs, "adr/0029-new-leaders-know-the-end-of-logs.md");
     page!(adr_0030_levels_for_upgrades, "adr/0030-levels-for-upgrades.md");
     page!(adr_0031_nodes_manage_their_membership, "adr/0031-nodes-manage-their-membership.md");
+    page!(adr_0032_gateways_cache_message_lists, "adr/0032-gateways-cache-message-lists.md");
 }

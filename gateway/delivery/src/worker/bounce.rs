@@ -8,12 +8,11 @@
 //! cannot be delivered is dropped, or reported to the postmaster if the policy `queue.double_bounce` says so.
 
 use securanet_gateway::{
+    local_delivery::{Copies, Lookup, Recipient, Source},
     model::{
         Address, ReversePath, StoreError, TenantId, UnixMillis,
-        account::AccountRef,
-        content::{NewMessage, Sealed},
-        delivery::{DeliverTo, FanOut, FanOutTarget},
-        directory::{Destinations, DirectoryAnswer, DirectoryQuery, LocalRecipient, Resolution},
+        content::{Ingested, NewMessage},
+        directory::{Destinations, DirectoryAnswer, DirectoryQuery, Resolution},
         limits::ACCEPTED_OUTBOUND_MAX,
         outbound::{
             Acceptance, EnvelopeOptions, ItemView, Notice, Notify, Origin, Outbound, OutboundCommand,
@@ -34,8 +33,6 @@ use crate::{
 /// The tenant that owns DSNs to remote senders, as long as there is only one tenant.
 const TENANT: TenantId = TenantId::new(1);
 const DOUBLE_BOUNCE: &str = "queue.double_bounce";
-/// Format of a recipient's prefix inside its [`Sealed`]: plain bytes.
-const PREFIX_FORMAT: u8 = 1;
 
 /// A DSN about one or more recipients.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,8 +150,8 @@ async fn notify(core: &Core, queue: &Queue, view: &ItemView, notification: Notif
 
 /// Where DSNs for a sender go.
 enum Sender {
-    /// To local addresses.
-    Local(Destinations),
+    /// To the destinations of a local sender.
+    Local(Address, Destinations),
     /// To a remote address.
     Remote(Address),
     /// Nowhere: the address no longer exists.
@@ -163,12 +160,12 @@ enum Sender {
 
 async fn find(core: &Core, sender: &ReversePath, queued: UnixMillis) -> Result<Sender, StoreError> {
     // An address literal is not a local mailbox, and DSNs to literals are not supported.
-    let ReversePath::Address(address) = sender else { return Ok(Sender::Deleted) };
-    let restored = if Srs::is_rewritten(address) { restore(core, address, queued).await? } else { None };
-    let address = restored.as_ref().unwrap_or(address);
+    let ReversePath::Address(sender) = sender else { return Ok(Sender::Deleted) };
+    let restored = if Srs::is_rewritten(sender) { restore(core, sender, queued).await? } else { None };
+    let address = restored.as_ref().unwrap_or(sender);
     let is_enough = |found: &Resolution| matches!(found, Resolution::Local(_) | Resolution::Foreign);
     match core.client.resolve(DirectoryQuery::Resolve(address.clone()), is_enough).await? {
-        Resolution::Local(found) => Ok(Sender::Local(found)),
+        Resolution::Local(found) => Ok(Sender::Local(sender.clone(), found)),
         Resolution::Foreign => Ok(Sender::Remote(address.clone())),
         Resolution::TooMany(at) => {
             tracing::error!(
@@ -202,7 +199,7 @@ async fn compose(
 ) -> Result<Option<Acceptance>, StoreError> {
     let sender = find(core, &view.sender, view.queued).await?;
     let tenant = match &sender {
-        Sender::Local(found) => tenant_of(found).unwrap_or(TENANT),
+        Sender::Local(_, found) => tenant_of(found).unwrap_or(TENANT),
         Sender::Remote(_) => TENANT,
         Sender::Deleted => {
             tracing::warn!(
@@ -216,10 +213,11 @@ async fn compose(
     let Some(report) = Report::new(view, positions, notice, &core.names, core.now()) else { return Ok(None) };
     let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
     Ok(Some(match sender {
-        Sender::Local(found) => to_local_sender(message, found, &view.sender, &written),
-        Sender::Remote(address) => {
-            Acceptance { fan_out: Vec::new(), outbound: vec![outbound(message, address, Origin::Report, &written)] }
-        }
+        Sender::Local(address, found) => to_local_sender((tenant, message), found, &address, &written),
+        Sender::Remote(address) => Acceptance {
+            fan_out: Vec::new(),
+            outbound: vec![outbound(message.message, address, Origin::Report, &written)],
+        },
         Sender::Deleted => return Ok(None),
     }))
 }
@@ -229,11 +227,11 @@ async fn write(
     queue: &Queue,
     (item, tenant): (u64, TenantId),
     report: &Report<'_>,
-) -> Result<(NewMessage, Written), StoreError> {
+) -> Result<(Ingested, Written), StoreError> {
     let original = original(core, queue, item).await?;
     let mut sink = core.client.store().put(tenant, Vec::new(), None).await?;
     let written = report.write(original.as_deref(), &mut *sink).await?;
-    Ok((sink.finish().await?.message, written))
+    Ok((sink.finish().await?, written))
 }
 
 /// Whether this is an undeliverable DSN of this cluster. Other messages with a null sender, and forwarded ones, are not
@@ -260,10 +258,8 @@ async fn for_postmaster(
         }
     }
     let is_enough = |found: &Resolution| matches!(found, Resolution::Local(_));
-    let found = match core.client.resolve(DirectoryQuery::ResolvePostmaster, is_enough).await? {
-        Resolution::Local(found) => found,
-        _ => Destinations::default(),
-    };
+    let found = Lookup::postmaster(core.client.resolve(DirectoryQuery::ResolvePostmaster, is_enough).await?)
+        .unwrap_or_default();
     let postmaster = Address::parse(&format!("postmaster@{}", core.names.hostname));
     let (Some(tenant), Ok(postmaster)) = (tenant_of(&found), postmaster) else {
         tracing::warn!(mail = view.trace_id, "DSN undeliverable and dropped: no postmaster account");
@@ -272,7 +268,7 @@ async fn for_postmaster(
     let to = (core.now(), &postmaster);
     let report = Report::to_postmaster(view, positions, Notice::Failure, &core.names, to);
     let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
-    Ok(Some(to_local_sender(message, found, &ReversePath::Address(postmaster), &written)))
+    Ok(Some(to_local_sender((tenant, message), found, &postmaster, &written)))
 }
 
 /// The tenant that owns a DSN to local addresses.
@@ -298,41 +294,20 @@ async fn original(core: &Core, queue: &Queue, item: u64) -> Result<Option<Box<dy
     }
 }
 
-/// Groups the accounts by shard. Each gets the header fields that final delivery adds (RFC 5321 4.4).
-fn targets(accounts: &[LocalRecipient], address: &ReversePath) -> Vec<FanOutTarget> {
-    let to = match address {
-        ReversePath::Address(address) => address.to_string(),
-        other => other.to_string(),
-    };
-    let prefix = format!("Return-Path: <>\r\nDelivered-To: {to}\r\n").into_bytes();
-    let mut targets: Vec<FanOutTarget> = Vec::new();
-    for account in accounts {
-        let to = DeliverTo {
-            account: AccountRef { id: account.account, epoch: account.epoch },
-            folder: None,
-            prefix: Sealed::plain(PREFIX_FORMAT, prefix.clone()),
-            prefix_size_bytes: prefix.len() as u64,
-            duplicate_key: None,
-        };
-        match targets.iter_mut().find(|target| target.group == account.group) {
-            Some(target) => target.to.push(to),
-            None => targets.push(FanOutTarget { group: account.group, to: vec![to] }),
-        }
-    }
-    targets
-}
-
 /// Delivers the DSN to the sender's mailboxes and forwarding addresses.
-fn to_local_sender(message: NewMessage, found: Destinations, sender: &ReversePath, written: &Written) -> Acceptance {
-    let Destinations { accounts, mut onward } = found;
+fn to_local_sender(
+    message: (TenantId, Ingested),
+    found: Destinations,
+    address: &Address,
+    written: &Written,
+) -> Acceptance {
     // A sender with more forwarding addresses than one commit allows gets the DSN at the first ones.
-    onward.truncate(ACCEPTED_OUTBOUND_MAX);
-    let forwarded = onward.into_iter().map(|on| outbound(message.clone(), on.address, Origin::Forward(on.by), written));
-    let outbound = forwarded.collect();
-    let targets = targets(&accounts, sender);
-    let fan_out =
-        if targets.is_empty() { Vec::new() } else { vec![FanOut { message, sender: ReversePath::Null, targets }] };
-    Acceptance { fan_out, outbound }
+    let onward = found.onward.into_iter().take(ACCEPTED_OUTBOUND_MAX);
+    let forwarded = onward.map(|on| outbound(message.1.message.clone(), on.address, Origin::Forward(on.by), written));
+    let mut copies = Copies::new(Source::Report, &ReversePath::Null, std::slice::from_ref(&message));
+    let all = copies.add(Recipient { address, accounts: &found.accounts, has_quota: false });
+    let fan_out = copies.fan_out(&message, &all).map(|(fan_out, _)| fan_out);
+    Acceptance { fan_out: fan_out.into_iter().collect(), outbound: forwarded.collect() }
 }
 
 fn outbound(message: NewMessage, to: Address, origin: Origin, written: &Written) -> Outbound {

@@ -1,20 +1,15 @@
 //! Forwarding of queued messages for local addresses that forward their mail.
 //!
 //! Each forwarded message has a key of the recipient's place in the queue, so a repeated attempt is accepted only once.
-//! The sender's NOTIFY options are passed on as in immediate forwarding: with SUCCESS to a single target (RFC 3461
-//! 5.2.7.1), without SUCCESS to several, and not at all through a list with an owner.
 
 use securanet_gateway::{
-    deposit,
+    local_delivery::{ForwardedRecipient, LoopCheck, forwarded_options, forwarding_key, sender_to_look_up},
     model::{
-        Command, Reply, ReversePath, StoreError,
+        Command, Reply, StoreError,
         content::Ingested,
-        directory::{DirectoryAnswer, DirectoryQuery, ForwardingTarget},
+        directory::{DirectoryAnswer, DirectoryQuery},
         limits::RECIPIENTS_MAX,
-        outbound::{
-            Acceptance, EnvelopeOptions, Notify, Origin, Outbound, OutboundCommand, OutboundRecipient, OutboundReply,
-            Taken,
-        },
+        outbound::{Acceptance, Origin, Outbound, OutboundCommand, OutboundReply, Taken},
     },
     srs::Srs,
 };
@@ -44,28 +39,27 @@ impl Delivery<'_> {
         let sender = self.job.head.view.sender.clone();
         // A remote sender with a local sender address is still remote.
         let submitted = self.job.head.view.origin != Origin::Local;
-        let is_local = match &sender {
-            ReversePath::Address(address) if submitted => self.is_local(address.domain()).await?,
-            ReversePath::Address(_) | ReversePath::Null | ReversePath::Literal(_) => false,
+        let is_local = match sender_to_look_up(&sender, submitted) {
+            Some(address) => self.is_local(address.domain()).await?,
+            None => false,
         };
         let (srs, now) = (self.srs().await?, self.core.now());
-        let mut alike: Vec<(ReversePath, Vec<&ForwardingTarget>)> = Vec::new();
-        for to in onward {
-            let sender = srs.forwarding_sender(to, &sender, is_local, now);
-            match alike.iter_mut().find(|(of, others)| *of == sender && others[0].by == to.by) {
-                Some((_, others)) => others.push(to),
-                None => alike.push((sender, vec![to])),
+        let mut alike: Vec<Vec<ForwardedRecipient>> = Vec::new();
+        for target in onward {
+            let to = ForwardedRecipient::new(target.clone(), &sender, is_local, &srs, now);
+            match alike.iter_mut().find(|others| others[0].sender == to.sender && others[0].by == to.by) {
+                Some(others) => others.push(to),
+                None => alike.push(vec![to]),
             }
         }
         let mut sent = Sent::Nowhere;
-        for (sender, to) in alike {
+        for to in alike {
             let ingested = self.message(to[0].tenant).await?;
-            if ingested.delivered_to.contains(&to[0].by.canonical()) {
+            if LoopCheck::of(&ingested).has_forwarded(&to[0].by) {
                 continue;
             }
             for to in to.chunks(RECIPIENTS_MAX) {
-                let notify = notify_for(taken.recipient.notify, to[0], found.is_one());
-                let outbound = self.outbound(taken, &ingested, (&sender, notify), to);
+                let outbound = self.outbound(taken, &ingested, to, found.targets());
                 let acceptance = Acceptance { fan_out: Vec::new(), outbound: vec![outbound] };
                 let command = Command::Outbound(OutboundCommand::Accept(Box::new(acceptance)));
                 match self.commit(self.job.handle.group, command).await? {
@@ -78,40 +72,23 @@ impl Delivery<'_> {
         Ok(sent)
     }
 
-    fn outbound(
-        &self,
-        taken: &Taken,
-        ingested: &Ingested,
-        (sender, notify): (&ReversePath, Notify),
-        to: &[&ForwardingTarget],
-    ) -> Outbound {
+    fn outbound(&self, taken: &Taken, ingested: &Ingested, to: &[ForwardedRecipient], targets: usize) -> Outbound {
         let view = &self.job.head.view;
-        let texts: Vec<String> = to.iter().map(|to| to.address.canonical()).collect();
+        let texts: Vec<String> = to.iter().map(|to| to.to.canonical()).collect();
         let by = to[0].by.canonical();
         let key_of = std::iter::once(by.as_str()).chain(texts.iter().map(String::as_str));
-        let of_sender = !to[0].through_list;
-        let recipient = |to: &&ForwardingTarget| OutboundRecipient {
-            address: to.address.clone().into(),
-            destination: to.address.domain().as_str().to_owned(),
-            notify,
-            original: taken.recipient.original.clone().filter(|_| of_sender),
-        };
-        let options = view.options.clone();
+        let recipient =
+            |to: &ForwardedRecipient| to.outbound(taken.recipient.notify, taken.recipient.original.clone(), targets);
         Outbound {
             message: ingested.message.clone(),
-            sender: sender.clone(),
+            sender: to[0].sender.clone(),
             recipients: to.iter().map(recipient).collect(),
-            options: EnvelopeOptions {
-                ret: options.ret.filter(|_| of_sender),
-                envelope_id: options.envelope_id.clone().filter(|_| of_sender),
-                deliver_by: options.deliver_by.filter(|_| of_sender),
-                ..options
-            },
+            options: forwarded_options(view.options.clone(), to[0].through_list),
             origin: Origin::Forward(to[0].by.clone()),
             message_id: view.message_id.clone(),
             trace_id: view.trace_id.clone(),
             hold_until: None,
-            duplicate_key: Some(deposit::forwarding_key(self.job.handle.group, taken.place, key_of)),
+            duplicate_key: Some(forwarding_key(self.job.handle.group, taken.place, key_of)),
         }
     }
 
@@ -127,14 +104,5 @@ impl Delivery<'_> {
             DirectoryAnswer::Cluster(Some(cluster)) => Ok(Srs::new(&cluster.login_key)),
             other => Err(unexpected_reply(&other)),
         }
-    }
-}
-
-/// The NOTIFY options for a forwarding target.
-const fn notify_for(asked: Notify, to: &ForwardingTarget, is_one: bool) -> Notify {
-    match asked {
-        _ if to.through_list => Notify::Default,
-        asked if is_one => asked,
-        asked => asked.without_success(),
     }
 }

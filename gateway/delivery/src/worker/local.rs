@@ -13,18 +13,17 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    deposit,
+    local_delivery::{
+        Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_over_quota_permanent,
+        is_role, over_quota_policy, quota_account,
+    },
     model::{
-        Address, Command, GroupId, Reply, ReversePath, StoreError, TenantId,
+        Address, Command, GroupId, Reply, StoreError, TenantId,
         account::AccountRefusal,
         content::Ingested,
-        delivery::{
-            Deliver, DeliverReply, DeliverTo, Delivered, FanOut, FanOutTarget, QueueCommand, QueueReply, QuotaRule,
-        },
-        directory::{Destinations, DirectoryAnswer, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
+        directory::{Destinations, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
         limits,
         outbound::{LOCAL_DESTINATION, Outcome, Taken},
-        policy::Scope,
     },
     store::Content,
 };
@@ -47,7 +46,6 @@ const MOVING_SECONDS: u32 = 5;
 const PIECE_BYTES: u64 = 64 * 1024;
 /// Maximum length of this server's Received field.
 const TRACE_BYTES_MAX: u64 = 4096;
-const OVER_QUOTA_POLICY: &str = "smtp.over_quota_reply";
 
 /// Delivers the first message and the ones that follow it, then reports the end to the scheduler.
 pub(crate) async fn run(core: Arc<Core>, name: Arc<str>, first: QueuedJob<DeliveryJob>) {
@@ -97,14 +95,14 @@ pub(super) struct Found {
     accounts: Vec<LocalRecipient>,
     /// Remote addresses to which mail is forwarded.
     pub(super) onward: Vec<ForwardingTarget>,
-    /// `Enforced` if the address belongs to one account: the sender is then informed about a full mailbox.
-    quota: QuotaRule,
+    /// The address belongs to one account: the sender is informed about a full mailbox.
+    has_quota: bool,
 }
 
 impl Found {
-    /// Whether there is only one account or remote address.
-    pub(super) fn is_one(&self) -> bool {
-        self.accounts.len() + self.onward.len() == 1
+    /// Number of accounts and remote addresses.
+    pub(super) const fn targets(&self) -> usize {
+        self.accounts.len() + self.onward.len()
     }
 }
 
@@ -147,25 +145,16 @@ impl Delivery<'_> {
 
     /// Resolves the address, or returns the reason for which that fails.
     async fn find(&self, address: &Address) -> Result<Result<Found, Verdict>, StoreError> {
-        let local = address.local();
-        let is_role = local.eq_ignore_ascii_case("postmaster") || local.eq_ignore_ascii_case("abuse");
-        let Destinations { accounts, onward } = match self.resolve(DirectoryQuery::Resolve(address.clone())).await? {
-            Resolution::Local(found) => found,
-            Resolution::Unknown | Resolution::Suspended if is_role => {
-                match self.resolve(DirectoryQuery::ResolvePostmaster).await? {
-                    Resolution::Local(found) => found,
-                    Resolution::TooMany(at) => return Ok(Err(too_many(address, &at))),
-                    _ => return Ok(Err(job::not_tried(LOCAL_ERROR_SECONDS, "no postmaster account"))),
-                }
-            }
-            Resolution::TooMany(at) => return Ok(Err(too_many(address, &at))),
-            Resolution::Unknown => return Ok(Err(refused((5, 1, 1), "user unknown"))),
-            Resolution::Suspended => return Ok(Err(refused((5, 2, 1), "mailbox disabled"))),
-            Resolution::Foreign => return Ok(Err(refused((5, 1, 2), "domain no longer hosted here"))),
+        let destinations = match Lookup::of(address, self.resolve(DirectoryQuery::Resolve(address.clone())).await?) {
+            Lookup::Found(found) => Ok(found),
+            Lookup::Postmaster => Lookup::postmaster(self.resolve(DirectoryQuery::ResolvePostmaster).await?),
+            Lookup::Undeliverable(why) => Err(why),
         };
-        let by_itself = accounts.len() == 1 && onward.iter().all(|onward| onward.by == accounts[0].address);
-        let quota = if by_itself && !is_role { QuotaRule::Enforced } else { QuotaRule::Admitted };
-        Ok(Ok(Found { accounts, onward, quota }))
+        let found = |Destinations { accounts, onward }| {
+            let has_quota = quota_account(&accounts, onward.iter().map(|to| &to.by), is_role(address)).is_some();
+            Found { accounts, onward, has_quota }
+        };
+        Ok(destinations.map(found).map_err(|why| undeliverable(address, &why)))
     }
 
     async fn resolve(&self, query: DirectoryQuery) -> Result<Resolution, StoreError> {
@@ -174,62 +163,32 @@ impl Delivery<'_> {
 
     /// Delivers to the accounts of one tenant.
     async fn deliver_to(&mut self, taken: &Taken, found: &Found, tenant: TenantId) -> Result<Verdict, StoreError> {
-        let ingested = self.message(tenant).await?;
-        let (sender, queue) = (&self.job.head.view.sender, self.job.handle.group);
-        let mut targets: Vec<FanOutTarget> = Vec::new();
-        for account in found.accounts.iter().filter(|account| account.tenant == tenant) {
-            let key = deposit::duplicate_key(&ingested, sender, account.account)
-                .unwrap_or_else(|| deposit::queued_delivery_key(queue, taken.place, account.account));
-            // RFC 5321 3.9.2, as in immediate delivery.
-            let owner = account.list_owner.clone().filter(|_| *sender != ReversePath::Null).map(ReversePath::Address);
-            let prefix = deposit::recipient_prefix(owner.as_ref().unwrap_or(sender), &taken.recipient.address);
-            let to = deposit::deliver_to(account, &prefix, Some(key));
-            match targets.iter_mut().find(|target| target.group == account.group) {
-                Some(target) => target.to.push(to),
-                None => targets.push(FanOutTarget { group: account.group, to: vec![to] }),
-            }
-        }
-        match <[FanOutTarget; 1]>::try_from(targets) {
-            Ok([FanOutTarget { group, to }]) => self.to_one_group(group, to, ingested, found).await,
-            Err(targets) => {
-                let fan_out = FanOut { message: ingested.message, sender: sender.clone(), targets };
-                self.to_several(queue, fan_out).await
-            }
+        let message = (tenant, self.message(tenant).await?);
+        let mut request = self.request(taken, found, message);
+        let committed = self.core.client.execute(request.group, std::mem::take(&mut request.commands)).await;
+        let failure = request.results(&committed).map(|(_, result)| result).find(|result| !result.is_accepted());
+        let temporary = |why: AccountRefusal| Ok(local_verdict(Outcome::TemporaryAnswer, (4, 2, 0), why.to_string()));
+        match failure {
+            None | Some(CopyResult::Stored { .. } | CopyResult::Queued { .. }) => Ok(delivered()),
+            Some(CopyResult::OverQuota) => self.over_quota(found).await,
+            Some(CopyResult::AccountMoved) => Ok(job::not_tried(MOVING_SECONDS, "the mailbox is being moved")),
+            Some(CopyResult::Deferred(Deferral::WindowFull(group))) => Ok(window_full(group)),
+            Some(CopyResult::Deferred(Deferral::NoUidsLeft)) => temporary(AccountRefusal::NoUidsLeft),
+            Some(CopyResult::Refused(why)) => temporary(why),
+            Some(CopyResult::Failed(error)) => Err(error),
         }
     }
 
-    async fn to_one_group(
-        &self,
-        group: GroupId,
-        to: Vec<DeliverTo>,
-        ingested: Ingested,
-        found: &Found,
-    ) -> Result<Verdict, StoreError> {
-        let deliver = Deliver { key: None, message: ingested.message, to, quota: found.quota };
-        let outcomes = match self.commit(group, Command::Deliver(deliver)).await? {
-            Reply::Deliver(DeliverReply::Outcomes(outcomes)) => outcomes,
-            other => return Err(unexpected_reply(&other)),
-        };
-        let refusal = outcomes.into_iter().find_map(|outcome| match outcome {
-            Delivered::Stored { .. } | Delivered::Duplicate => None,
-            Delivered::Refused(refusal) => Some(refusal),
+    fn request(&self, taken: &Taken, found: &Found, message: (TenantId, Ingested)) -> Request {
+        let accounts: Vec<_> = found.accounts.iter().filter(|account| account.tenant == message.0).cloned().collect();
+        let (source, messages) = (Source::Queue { group: self.job.handle.group, place: taken.place }, [message]);
+        let mut copies = Copies::new(source, &self.job.head.view.sender, &messages);
+        let all = copies.add(Recipient {
+            address: &taken.recipient.address,
+            accounts: &accounts,
+            has_quota: found.has_quota,
         });
-        match refusal {
-            None => Ok(delivered()),
-            Some(AccountRefusal::OverQuota) => self.over_quota(found).await,
-            Some(AccountRefusal::NoAccount | AccountRefusal::WrongEpoch(_)) => {
-                Ok(job::not_tried(MOVING_SECONDS, "the mailbox is being moved"))
-            }
-            Some(other) => Ok(local_verdict(Outcome::TemporaryAnswer, (4, 2, 0), other.to_string())),
-        }
-    }
-
-    async fn to_several(&self, queue: GroupId, fan_out: FanOut) -> Result<Verdict, StoreError> {
-        match self.commit(queue, Command::Queue(QueueCommand::FanOut(fan_out))).await? {
-            Reply::Queue(QueueReply::Queued(_)) => Ok(delivered()),
-            Reply::Queue(QueueReply::WindowFull(group)) => Ok(window_full(group)),
-            other => Err(unexpected_reply(&other)),
-        }
+        copies.request(&all)
     }
 
     pub(super) async fn commit(&self, group: GroupId, command: Command) -> Result<Reply, StoreError> {
@@ -242,11 +201,7 @@ impl Delivery<'_> {
         let Some(account) = found.accounts.first() else {
             return Err(unexpected_reply(&"over quota without an account"));
         };
-        let query = DirectoryQuery::Policy(OVER_QUOTA_POLICY.to_owned(), Scope::Account(account.account));
-        let permanent = match self.core.client.look_up(query).await? {
-            DirectoryAnswer::Policy(value) => value.is_some_and(|(value, _)| value == "552"),
-            other => return Err(unexpected_reply(&other)),
-        };
+        let permanent = is_over_quota_permanent(&self.core.client.look_up(over_quota_policy(account)).await?);
         let outcome = if permanent { Outcome::Permanent } else { Outcome::TemporaryAnswer };
         Ok(local_verdict(outcome, (if permanent { 5 } else { 4 }, 2, 2), "mailbox full"))
     }
@@ -306,12 +261,22 @@ fn delivered() -> Verdict {
 fn sent_on(found: &Found) -> Verdict {
     let (outcome, what) = if found.onward.iter().all(|to| to.through_list) {
         (Outcome::Delivered { notifies: false }, "delivered to mailing list")
-    } else if found.is_one() {
+    } else if found.targets() == 1 {
         (Outcome::Delivered { notifies: true }, "forwarded")
     } else {
         (Outcome::Expanded, "forwarded to several recipients")
     };
     local_verdict(outcome, (2, 0, 0), what)
+}
+
+fn undeliverable(address: &Address, why: &Undeliverable) -> Verdict {
+    match why {
+        Undeliverable::Foreign => refused((5, 1, 2), "domain no longer hosted here"),
+        Undeliverable::Unknown => refused((5, 1, 1), "user unknown"),
+        Undeliverable::Suspended => refused((5, 2, 1), "mailbox disabled"),
+        Undeliverable::TooMany(at) => too_many(address, at),
+        Undeliverable::NoPostmaster => job::not_tried(LOCAL_ERROR_SECONDS, "no postmaster account"),
+    }
 }
 
 fn refused(status: (u8, u16, u16), why: &str) -> Verdict {

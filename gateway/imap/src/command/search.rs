@@ -1,5 +1,7 @@
 //! SEARCH and UID SEARCH (RFC 9051 6.4.4, RFC 4731 ESEARCH, RFC 5182 SEARCHRES, RFC 7162, RFC 8474, RFC 5032).
 //!
+//! A search for numbers, system flags and email ids reads no rows if the mailbox's message list is cached.
+//!
 //! Keys are evaluated in the order of their cost: first on the row, then on the envelope. A message is opened only if
 //! both do not decide the result, and is then read once for all keys. Messages are read in pages, so memory use does
 //! not depend on the size of the mailbox. A search ends when its connection closes and when the node stops.
@@ -176,6 +178,9 @@ async fn find(service: Arc<Imap>, selected: &Selected, key: SearchKey) -> Result
     let running = Running { service: &service, view, account, account_id: account.id(), now: clock::now(), texts };
     let mut hits = Hits { with_modseq: asks_for_modseq(&key), ..Hits::default() };
     let mut rows = Rows::new(view, &test.candidates(view), need);
+    if need == Need::State && !key.any(&mut |key| matches!(key, SearchKey::Keyword(_) | SearchKey::ModSeq(_))) {
+        rows.use_cached_list(&service.lists, account).await?;
+    }
     while let Some(page) = rows.next(account).await? {
         for row in page {
             let Some(sequence) = view.sequence(row.state.uid) else { continue };
@@ -290,12 +295,13 @@ impl Running<'_> {
             return Ok(fits);
         }
         let detail = row.detail.as_ref().ok_or_else(unexpected_reply)?;
-        let summary = detail.summary.as_ref().ok_or_else(unexpected_reply)?.open()?;
-        self.texts.evaluate_envelope(&summary.envelope, &mut results);
+        let summary = detail.summary.as_ref().ok_or_else(unexpected_reply)?;
+        self.texts.evaluate_envelope(&summary.envelope()?, &mut results);
         if let Some(fits) = verdict(&results) {
             return Ok(fits);
         }
         let _permit = self.service.searches.message_permit().await;
+        let summary = summary.open()?;
         metric::message_searched();
         let place = self.account.login.place;
         let content = match self.account.store.store().open(place.group, place.account, row.state.email).await {

@@ -48,9 +48,12 @@ async fn open(session: &mut Session, account: &Account, select: &Select) -> Resu
     let Some(info) = account.mailbox(&name).await? else {
         return Err(Tagged::no("Mailbox doesn't exist").code(Code::NON_EXISTENT).into());
     };
-    let (mut view, first_unseen) = View::open(account, &info, select.read_only).await?;
+    let (list, info) = session.service.lists.open(&account.store, account.login.place, info).await?;
+    let mut view = View::new(&info, list.uids().clone(), select.read_only);
+    let first_unseen = list.first_unseen().and_then(|uid| view.sequence(uid));
+    drop(list);
     view.claim_recent(&session.service.recents, account);
-    // Changes between the two queries are reported next.
+    // Changes since the row was read are reported next.
     view.mark_stale();
     describe(session, account, &info, &view, first_unseen);
     if let Some(known) = &select.qresync {

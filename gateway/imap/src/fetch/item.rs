@@ -29,6 +29,9 @@ use crate::{
     session::{Session, state::Selected},
 };
 
+/// Enough for a usual envelope or structure.
+const VALUE_SIZE_BYTES: usize = 512;
+
 /// Prepared value of an item.
 enum Prepared {
     /// The value is in the row or in the message itself.
@@ -92,7 +95,11 @@ fn prepare(plan: &Plan, row: &Row, out: &ResponseBuffer) -> Result<Vec<Prepared>
     }
     let detail = row.detail.as_ref().ok_or_else(unexpected_reply)?;
     let written = |write: &dyn Fn(&mut ResponseBuffer)| {
-        let mut text = ResponseBuffer { enabled: out.enabled, ..ResponseBuffer::default() };
+        let mut text = ResponseBuffer {
+            bytes: Vec::with_capacity(VALUE_SIZE_BYTES),
+            enabled: out.enabled,
+            ..ResponseBuffer::default()
+        };
         write(&mut text);
         Prepared::Text(text.bytes)
     };

@@ -3,6 +3,7 @@
 use securanet_gateway::{
     client::StoreClient,
     login::Login,
+    message_list::OpenError,
     model::{
         AccountId, MailboxId, MailboxName, ModSeq, StoreError, TenantId,
         account::{
@@ -114,15 +115,7 @@ impl Account {
 
     /// Changes in a mailbox after a mod-sequence; `None` if they do not fit into one response.
     pub(super) async fn changes(&self, mailbox: MailboxId, since: ModSeq) -> Result<Option<Changes>, CommandError> {
-        let query = AccountQuery::Page(PageQuery::Changes { mailbox, since });
-        match self.store.query_account(self.login.place, query).await {
-            Ok(AccountAnswer::Changes(changes)) => Ok(Some(*changes)),
-            // A store of the first release sends all changes or fails.
-            Ok(AccountAnswer::Refused(AccountRefusal::TooMany(_))) | Err(StoreError::TooLarge { .. }) => Ok(None),
-            Ok(AccountAnswer::Refused(refusal)) => Err(refusal.into()),
-            Ok(_) => Err(unexpected_reply()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(self.store.changes(self.login.place, mailbox, since).await?)
     }
 
     /// Flags of messages, ascending, as many as fit into one response. Empty only if there are none.
@@ -151,6 +144,15 @@ impl Account {
         match self.query(AccountQuery::Quota).await? {
             AccountAnswer::Quota(usage) => Ok(usage),
             _ => Err(unexpected_reply()),
+        }
+    }
+}
+
+impl From<OpenError> for CommandError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Refused(refusal) => refusal.into(),
+            OpenError::Store(error) => error.into(),
         }
     }
 }

@@ -1,10 +1,13 @@
 //! Rows of messages with the data that FETCH and SEARCH need, read page by page without opening the messages.
 
-use securanet_gateway::model::{
-    MailboxId, ThreadId, UnixMillis,
-    account::{Message, MessageState, UidSet},
-    record::{self, RecordError},
-    summary::{Envelope, Summary},
+use securanet_gateway::{
+    message_list::{Entry, MessageList, MessageLists, Version},
+    model::{
+        Flags, MailboxId, ModSeq, ThreadId, UnixMillis,
+        account::{Message, MessageState, UidSet},
+        record::{self, RecordError},
+        summary::{Envelope, Summary},
+    },
 };
 
 use super::{Account, Selection, View};
@@ -55,7 +58,7 @@ impl SummaryRecord {
     }
 
     /// Decodes only the envelope, which comes first in the record.
-    pub(crate) fn envelope(&self) -> Result<Envelope, CommandError> {
+    pub(crate) fn envelope(&self) -> Result<Envelope<&[u8]>, CommandError> {
         record::decode(&self.0).map_err(|error| damaged(&error))
     }
 }
@@ -72,12 +75,25 @@ pub(crate) struct Rows {
     /// Rest of the current query.
     current: UidSet,
     next: std::vec::IntoIter<UidSet>,
+    /// The source of the rows, instead of the store.
+    list: Option<MessageList>,
 }
 
 impl Rows {
     pub(crate) fn new(view: &View, selection: &Selection, need: Need) -> Self {
         let questions = selection.pages(view.uids(), MESSAGES_PER_QUESTION);
-        Self { mailbox: view.mailbox, need, current: UidSet::default(), next: questions.into_iter() }
+        Self { mailbox: view.mailbox, need, current: UidSet::default(), next: questions.into_iter(), list: None }
+    }
+
+    /// Takes the rows from the cached message list if it is current. They then have no keywords and no mod-sequence.
+    pub(crate) async fn use_cached_list(
+        &mut self,
+        lists: &MessageLists,
+        account: &Account,
+    ) -> Result<(), CommandError> {
+        let version = Version::of(&account.open_mailbox(self.mailbox).await?);
+        self.list = lists.at(account.login.place.account, self.mailbox, version);
+        Ok(())
     }
 
     /// The next rows, ascending by UID: at least one, and at most one response of the store. `None` at the end.
@@ -87,7 +103,10 @@ impl Rows {
                 let Some(question) = self.next.next() else { return Ok(None) };
                 self.current = question;
             }
-            let rows = read(account, self.mailbox, self.current.clone(), self.need).await?;
+            let rows = match &self.list {
+                Some(list) => list.entries().among(&self.current).map(listed_row).collect(),
+                None => read(account, self.mailbox, self.current.clone(), self.need).await?,
+            };
             let Some(last) = rows.last() else {
                 self.current = UidSet::default();
                 continue;
@@ -105,6 +124,10 @@ async fn read(account: &Account, mailbox: MailboxId, uids: UidSet, need: Need) -
     }
     let messages = account.messages(mailbox, uids, need >= Need::Envelope).await?;
     Ok(messages.into_iter().map(row).collect())
+}
+
+fn listed_row(Entry { uid, email, flags }: Entry) -> Row {
+    Row { state: MessageState { uid, modseq: ModSeq::ZERO, flags: Flags::new(flags, []), email }, detail: None }
 }
 
 fn row(message: Message) -> Row {

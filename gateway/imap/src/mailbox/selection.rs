@@ -4,7 +4,10 @@
 //! range of positions becomes a range of UIDs. UIDs in it that the view does not have were expunged before the client
 //! selected the mailbox, so the store does not have them either.
 
-use securanet_gateway::model::{Uid, account::UidSet};
+use securanet_gateway::{
+    message_list::UidList,
+    model::{Uid, account::UidSet},
+};
 
 /// Maximum number of UID ranges in a query to the store, which limits its size.
 const RANGES_MAX: usize = 2000;
@@ -51,12 +54,12 @@ impl Selection {
     }
 
     /// The UIDs of all messages as one set.
-    pub(crate) fn uid_set(&self, uids: &[Uid]) -> UidSet {
+    pub(crate) fn uid_set(&self, uids: &UidList) -> UidSet {
         UidSet::from_ranges(self.spans.iter().map(|&(first, last)| (uids[first], uids[last])))
     }
 
     /// The UIDs of all messages as sets of at most `messages_max` messages each, ascending.
-    pub(crate) fn pages(&self, uids: &[Uid], messages_max: usize) -> Vec<UidSet> {
+    pub(crate) fn pages(&self, uids: &UidList, messages_max: usize) -> Vec<UidSet> {
         let mut pages = Vec::new();
         let mut page: Vec<(Uid, Uid)> = Vec::new();
         let mut room = messages_max;
@@ -107,7 +110,7 @@ mod tests {
 
     #[test]
     fn pages_are_full_ascending_and_complete() {
-        let uids: Vec<Uid> = [2, 4, 5, 9, 10, 11, 20].map(Uid::new).to_vec();
+        let uids = UidList::from_iter([2, 4, 5, 9, 10, 11, 20].map(Uid::new));
         let selection = Selection::new(vec![(4, 6), (0, 1), (2, 2)]);
         assert_eq!(selection.count(), 6);
         let pages: Vec<_> = selection.pages(&uids, 4).iter().map(|page| page.ranges().to_vec()).collect();

@@ -51,6 +51,7 @@ impl Selected {
     ///
     /// If the store fails, the query is repeated at the next call: the completed command is not affected.
     pub(crate) async fn synchronise(&mut self, session: &mut Session, expunges: bool) -> Result<(), ImapError> {
+        let before = (self.view.modseq(), self.view.exists());
         let heard = self.authenticated.changes.has_changed().unwrap_or(true);
         if self.view.take_stale() || heard {
             self.authenticated.changes.borrow_and_update();
@@ -73,12 +74,20 @@ impl Selected {
                 session.write_if_large().await?;
             }
         }
+        if before != (self.view.modseq(), self.view.exists()) {
+            self.view.share_uids(&session.service.lists, &self.authenticated.account);
+        }
         Ok(())
     }
 
     async fn apply_changes(&mut self, session: &mut Session) -> Result<(), CommandError> {
         let mut changes = ChangesSince::new(self.view.mailbox, self.view.modseq());
+        let mut is_first = true;
         while let Some(piece) = changes.next(&self.authenticated.account).await? {
+            if std::mem::take(&mut is_first) && changes.is_over() {
+                let account = self.authenticated.account.login.place.account;
+                session.service.lists.apply(account, self.view.modseq(), &piece);
+            }
             self.apply_piece(session, piece).await?;
         }
         Ok(())

@@ -6,15 +6,18 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use securanet_gateway::model::{
-    Flags, Keyword, MailboxId, MailboxName, ModSeq, SystemFlags, Uid, UidValidity,
-    account::{Changes, MailboxInfo, MessageState, UidSet},
+use securanet_gateway::{
+    message_list::{MessageLists, UidList, Version},
+    model::{
+        Flags, Keyword, MailboxId, MailboxName, ModSeq, Uid, UidValidity,
+        account::{Changes, MailboxInfo, MessageState, UidSet},
+    },
 };
 
 use super::{Account, Recents, Selection, selection::uid_set};
 use crate::{
     grammar::SequenceSet,
-    response::{CommandError, ResponseBuffer, Tagged},
+    response::{ResponseBuffer, Tagged},
 };
 
 /// Own changes that are remembered so that they are not reported again. Further ones are reported twice, which is
@@ -28,7 +31,7 @@ pub(crate) struct View {
     pub(crate) uid_validity: UidValidity,
     /// Whether it was opened with EXAMINE.
     pub(crate) read_only: bool,
-    uids: Vec<Uid>,
+    uids: UidList,
     uid_next: Uid,
     modseq: ModSeq,
     /// The client was informed of all changes up to this mod-sequence, also of expunged messages.
@@ -55,33 +58,7 @@ pub(crate) struct Update {
 }
 
 impl View {
-    /// Reads the UIDs of a mailbox. Returns the view and the first sequence number without `\Seen`.
-    pub(crate) async fn open(
-        account: &Account,
-        info: &MailboxInfo,
-        read_only: bool,
-    ) -> Result<(Self, Option<u32>), CommandError> {
-        let mut uids = Vec::with_capacity(usize::try_from(info.messages).unwrap_or(0).min(1 << 20));
-        let mut first_unseen = None;
-        let mut from = Uid::FIRST;
-        loop {
-            let states = account.states(info.id, UidSet::from_ranges([(from, Uid::new(u32::MAX))])).await?;
-            let last = states.last().map(|state| state.uid);
-            for state in states.into_iter().filter(|state| state.uid < info.uid_next) {
-                uids.push(state.uid);
-                if first_unseen.is_none() && !state.flags.system.contains(SystemFlags::SEEN) {
-                    first_unseen = Some(number(uids.len()));
-                }
-            }
-            match last {
-                Some(last) if last.next() < info.uid_next => from = last.next(),
-                _ => break,
-            }
-        }
-        Ok((Self::new(info, uids, read_only), first_unseen))
-    }
-
-    fn new(info: &MailboxInfo, uids: Vec<Uid>, read_only: bool) -> Self {
+    pub(crate) fn new(info: &MailboxInfo, uids: UidList, read_only: bool) -> Self {
         Self {
             mailbox: info.id,
             name: info.name.clone(),
@@ -100,7 +77,7 @@ impl View {
     }
 
     /// UIDs in the order of their sequence numbers.
-    pub(crate) fn uids(&self) -> &[Uid] {
+    pub(crate) fn uids(&self) -> &UidList {
         &self.uids
     }
 
@@ -153,12 +130,12 @@ impl View {
 
     /// The sequence number of a UID.
     pub(crate) fn sequence(&self, uid: Uid) -> Option<u32> {
-        self.uids.binary_search(&uid).ok().map(|position| number(position + 1))
+        self.uids.position(uid).map(|position| number(position + 1))
     }
 
     /// Whether any of these messages was expunged without the client being informed yet.
     pub(crate) fn has_expunged(&self, selection: &Selection) -> bool {
-        let position = |uid: &Uid| self.uids.binary_search(uid).ok();
+        let position = |uid: &Uid| self.uids.position(*uid);
         self.expunged.iter().filter_map(position).any(|position| selection.contains(position))
     }
 
@@ -191,10 +168,9 @@ impl View {
 
     /// The messages with these UIDs.
     pub(crate) fn with_uids(&self, set: &UidSet) -> Selection {
-        let span = |&(first, last): &(Uid, Uid)| {
-            let begin = self.uids.partition_point(|&uid| uid < first);
-            let end = self.uids.partition_point(|&uid| uid <= last);
-            (begin < end).then(|| (begin, end - 1))
+        let span = |&range| {
+            let positions = self.uids.positions(range);
+            (!positions.is_empty()).then(|| (positions.start, positions.end - 1))
         };
         Selection::new(set.ranges().iter().filter_map(span).collect())
     }
@@ -207,15 +183,12 @@ impl View {
 
     /// Number of recent messages (RECENT).
     pub(crate) fn recent(&self) -> u32 {
-        let count = |&(first, last): &(Uid, Uid)| {
-            self.uids.partition_point(|&uid| uid <= last) - self.uids.partition_point(|&uid| uid < first)
-        };
-        number(self.recent.iter().map(count).sum())
+        number(self.recent.iter().map(|&range| self.uids.positions(range).len()).sum())
     }
 
     /// Marks unreported messages as recent in this session. With EXAMINE, they stay recent for the next session too.
     pub(crate) fn claim_recent(&mut self, recents: &Recents, account: &Account) {
-        let Some(&last) = self.uids.last() else { return };
+        let Some(last) = self.uids.last() else { return };
         let before = if self.read_only {
             recents.reported(account.id(), self.mailbox)
         } else {
@@ -252,16 +225,12 @@ impl View {
     /// Applies changes. Expunged messages keep their sequence numbers until [`Self::take_expunged`].
     pub(crate) fn apply_changes(&mut self, changes: Changes) -> Update {
         let mut update = Update::default();
-        for &(first, last) in changes.vanished.ranges() {
-            let begin = self.uids.partition_point(|&uid| uid < first);
-            let end = self.uids.partition_point(|&uid| uid <= last);
-            self.expunged.extend(&self.uids[begin..end]);
-        }
-        for state in changes.messages {
-            if state.uid >= self.uid_next {
-                self.uids.push(state.uid);
-                update.exists = Some(self.exists());
-            } else if self.reported.get(&state.uid) != Some(&state.modseq)
+        self.expunged.extend(self.uids.among(&changes.vanished));
+        let (new, known): (Vec<_>, Vec<_>) = changes.messages.into_iter().partition(|state| state.uid >= self.uid_next);
+        self.uids.extend(new.iter().map(|state| state.uid));
+        update.exists = (!new.is_empty()).then(|| self.exists());
+        for state in known {
+            if self.reported.get(&state.uid) != Some(&state.modseq)
                 && let Some(sequence) = self.sequence(state.uid)
             {
                 update.changed.push((sequence, state));
@@ -278,7 +247,7 @@ impl View {
 
     /// Marks messages that this or another session expunged.
     pub(crate) fn expunge(&mut self, uids: &[Uid]) {
-        self.expunged.extend(uids.iter().filter(|uid| self.uids.binary_search(uid).is_ok()));
+        self.expunged.extend(uids.iter().filter(|uid| self.uids.position(**uid).is_some()));
     }
 
     /// Removes expunged messages. Returns their previous sequence numbers, ascending, and their UIDs.
@@ -288,8 +257,19 @@ impl View {
             return Vec::new();
         }
         let numbered = expunged.iter().filter_map(|&uid| Some((self.sequence(uid)?, uid))).collect();
-        self.uids.retain(|uid| !expunged.contains(uid));
+        self.uids.remove(&UidSet::from_uids(expunged));
         numbered
+    }
+
+    /// Replaces its UIDs by the equal ones of the cached list, which frees what it copied to apply changes.
+    pub(crate) fn share_uids(&mut self, lists: &MessageLists, account: &Account) {
+        let Self { uid_validity, modseq, uid_next, .. } = *self;
+        let version = Version { uid_validity, modseq, uid_next, messages: self.exists().into() };
+        if self.expunged.is_empty()
+            && let Some(list) = lists.at(account.login.place.account, self.mailbox, version)
+        {
+            self.uids = list.uids().clone();
+        }
     }
 }
 

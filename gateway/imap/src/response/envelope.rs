@@ -1,12 +1,14 @@
 //! ENVELOPE (RFC 9051 7.5.2).
 
+use std::ops::Deref;
+
 use securanet_gateway::model::summary::{Envelope, EnvelopeAddress};
 
 use super::ResponseBuffer;
 
 impl ResponseBuffer {
     /// The parenthesised envelope.
-    pub(crate) fn envelope(&mut self, envelope: &Envelope) {
+    pub(crate) fn envelope(&mut self, envelope: &Envelope<impl Deref<Target = [u8]>>) {
         self.text("(");
         self.nstring(envelope.date.as_deref());
         self.text(" ");
@@ -23,7 +25,7 @@ impl ResponseBuffer {
         self.text(")");
     }
 
-    fn addresses(&mut self, addresses: &[EnvelopeAddress]) {
+    fn addresses(&mut self, addresses: &[EnvelopeAddress<impl Deref<Target = [u8]>>]) {
         if addresses.is_empty() {
             return self.text("NIL");
         }

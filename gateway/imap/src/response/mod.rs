@@ -115,12 +115,13 @@ impl ResponseBuffer {
 
     fn quoted(&mut self, value: &[u8]) {
         self.bytes.push(b'"');
-        for &byte in value {
-            if matches!(byte, b'"' | b'\\') {
-                self.bytes.push(b'\\');
-            }
-            self.bytes.push(byte);
+        let mut written = 0;
+        for special in memchr::memchr2_iter(b'"', b'\\', value) {
+            self.bytes.extend_from_slice(&value[written..special]);
+            self.bytes.push(b'\\');
+            written = special;
         }
+        self.bytes.extend_from_slice(&value[written..]);
         self.bytes.push(b'"');
     }
 

@@ -113,7 +113,7 @@ impl TextKeys {
     }
 
     /// Evaluates the keys that need only the envelope.
-    pub(crate) fn evaluate_envelope(&self, envelope: &Envelope, results: &mut KeyResults) {
+    pub(crate) fn evaluate_envelope(&self, envelope: &Envelope<&[u8]>, results: &mut KeyResults) {
         for (at, key) in &self.envelope {
             results.0[*at] = Some(match key {
                 EnvelopeKey::From(needle) => is_in_addresses(&envelope.from, needle),
@@ -121,11 +121,10 @@ impl TextKeys {
                 EnvelopeKey::Cc(needle) => is_in_addresses(&envelope.cc, needle),
                 EnvelopeKey::Bcc(needle) => is_in_addresses(&envelope.bcc, needle),
                 EnvelopeKey::Subject(needle) => {
-                    let subject = envelope.subject.as_deref();
-                    subject.is_some_and(|subject| needle.is_in(&Folded::new(&header::text(subject))))
+                    envelope.subject.is_some_and(|subject| needle.is_in(&Folded::new(&header::text(subject))))
                 }
                 EnvelopeKey::Sent(comparison, date) => {
-                    envelope.date.as_deref().and_then(day).is_some_and(|day| comparison.fits(day, *date))
+                    envelope.date.and_then(day).is_some_and(|day| comparison.fits(day, *date))
                 }
             });
         }
@@ -189,10 +188,10 @@ impl TextKeys {
     }
 }
 
-fn is_in_addresses(addresses: &[EnvelopeAddress], needle: &Needle) -> bool {
+fn is_in_addresses(addresses: &[EnvelopeAddress<&[u8]>], needle: &Needle) -> bool {
     addresses.iter().any(|address| {
-        let part = |part: &Option<Vec<u8>>| header::text(part.as_deref().unwrap_or_default());
-        let (name, mailbox, host) = (part(&address.name), part(&address.mailbox), part(&address.host));
+        let part = |part: Option<&[u8]>| header::text(part.unwrap_or_default());
+        let (name, mailbox, host) = (part(address.name), part(address.mailbox), part(address.host));
         needle.is_in(&Folded::new(&format!("{name} <{mailbox}@{host}>")))
     })
 }

@@ -109,3 +109,19 @@ async fn session_ends_when_its_mailbox_is_deleted() {
     own.check("DELETE own", &["* OK [CLOSED] Previous mailbox closed", "OK Delete completed"]).await;
     own.check("FETCH 1 FLAGS", &["BAD No mailbox selected"]).await;
 }
+
+#[tokio::test]
+async fn second_session_selects_and_searches_flags_without_reading_rows() {
+    let server = Server::new();
+    server.store.fill(50);
+    server.store.set_page_rows(5);
+    let mut first = server.inbox().await;
+    first.ok("STORE 1:3 +FLAGS.SILENT (\\Seen)").await;
+    first.ok("MOVE 2 Trash").await;
+    let before = server.store.pages();
+    let mut second = server.login().await;
+    let selected = second.ok("SELECT INBOX").await;
+    assert!(selected.contains("* 49 EXISTS") && selected.contains("[UNSEEN 3]"), "{selected}");
+    second.check("UID SEARCH SEEN", &["* SEARCH 1 3", "OK..."]).await;
+    assert!(server.store.pages() - before <= 1, "only the changes since SELECT are requested");
+}

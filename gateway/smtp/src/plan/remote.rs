@@ -1,30 +1,32 @@
 //! Plans the copies for remote addresses: remote recipients, and addresses that local recipients forward to.
 //!
-//! There is one [`Outbound`] per tenant, sender and origin. The DSN options of the client (RFC 3461) are passed on to a
-//! remote recipient and to the single address that a local one forwards to (5.2.7.1); without SUCCESS to one of several
-//! (5.2.7.2); not at all through a mailing list, whose owner gets the reports (5.2.7.3). In the last two cases this
-//! server reports the success itself, so their mail goes through the queue ([`local`]).
+//! There is one [`Outbound`] per tenant, sender and origin. If a request for a success report is not passed on
+//! ([`ForwardedRecipient::outbound`]), this server reports the success itself, so the mail goes through the queue
+//! ([`local`]).
 //!
 //! A remote address gets one copy. Options that were given for the address itself take precedence: recipients with one
 //! target are processed before those with several.
 //!
 //! An address does not forward mail again if a Delivered-To field shows that it has done so before.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use securanet_gateway::model::{
-    Address, Command, GroupId, KeyedHash, RecipientAddress, ReversePath, TenantId,
-    content::Ingested,
-    delivery::FanOut,
-    limits::{ACCEPTED_FAN_OUT_MAX, ACCEPTED_OUTBOUND_MAX, RECIPIENTS_MAX},
-    outbound::{
-        Acceptance, EnvelopeOptions, LOCAL_DESTINATION, Notify, Origin, Outbound, OutboundCommand, OutboundRecipient,
+use securanet_gateway::{
+    local_delivery::{Copies, ForwardedRecipient, LoopCheck, Request, forwarded_options},
+    model::{
+        Address, Command, GroupId, KeyedHash, RecipientAddress, ReversePath, TenantId,
+        content::Ingested,
+        delivery::FanOut,
+        limits::{ACCEPTED_FAN_OUT_MAX, ACCEPTED_OUTBOUND_MAX, RECIPIENTS_MAX},
+        outbound::{
+            Acceptance, EnvelopeOptions, LOCAL_DESTINATION, Origin, Outbound, OutboundCommand, OutboundRecipient,
+        },
     },
 };
 
-use super::{Copy, MessageInfo, Request, local, targets};
+use super::{MessageInfo, local};
 use crate::{
-    envelope::{Accepted, Envelope, ForwardedRecipient, OutboundQueue, Recipient},
+    envelope::{Accepted, Envelope, OutboundQueue, Recipient},
     grammar::Body,
 };
 
@@ -53,9 +55,7 @@ pub(super) struct RemoteCopies {
 impl RemoteCopies {
     pub(super) fn new(envelope: &Envelope, messages: &[(TenantId, Ingested)], separate: bool) -> Self {
         let outbound_queue = envelope.outbound_queue.clone().or_else(|| local::outbound_queue(envelope));
-        let delivered_to =
-            messages.first().map(|(_, ingested)| ingested.delivered_to.iter().map(String::as_str).collect());
-        let delivered_to: HashSet<&str> = delivered_to.unwrap_or_default();
+        let loop_check = messages.first().map(|(_, ingested)| LoopCheck::of(ingested)).unwrap_or_default();
         let mut remote = Self { remote_copies: Vec::new(), by_recipient: Vec::new(), looped: Vec::new() };
         let mut by_address: HashMap<String, usize> = HashMap::new();
         remote.by_recipient = vec![Vec::new(); envelope.recipients.len()];
@@ -64,7 +64,7 @@ impl RemoteCopies {
             let is_queued = super::is_queued(envelope, recipient, separate);
             for remote_copies in queued_copies(envelope, recipient, outbound_queue.as_ref(), is_queued) {
                 if let Origin::Forward(by) = &remote_copies.origin
-                    && delivered_to.contains(by.canonical().as_str())
+                    && loop_check.has_forwarded(by)
                 {
                     remote.looped.push(by.clone());
                     continue;
@@ -125,29 +125,22 @@ fn queued_copies(
         (Accepted::Local { .. }, Some(address), Some(outbound_queue)) if is_queued => {
             itself(address, outbound_queue, LOCAL_DESTINATION)
         }
-        (Accepted::Local { accounts, onward, .. }, ..) => {
-            let requested = recipient.rcpt.notify;
-            let notify = if accounts.len() + onward.len() == 1 { requested } else { requested.without_success() };
-            onward.iter().map(|onward| forwarded_copy(onward, notify, original())).collect()
+        (Accepted::Local { onward, .. }, ..) => {
+            let (notify, targets) = (recipient.rcpt.notify, recipient.accepted.target_count());
+            onward.iter().map(|onward| forwarded_copy(onward, onward.outbound(notify, original(), targets))).collect()
         }
         _ => Vec::new(),
     }
 }
 
-fn forwarded_copy(onward: &ForwardedRecipient, notify: Notify, original: Option<String>) -> RemoteCopy {
-    let (notify, original) = if onward.through_list { (Notify::Default, None) } else { (notify, original) };
+fn forwarded_copy(onward: &ForwardedRecipient, recipient: OutboundRecipient) -> RemoteCopy {
     RemoteCopy {
         group: onward.group,
         tenant: onward.tenant,
         sender: onward.sender.clone(),
         origin: Origin::Forward(onward.by.clone()),
         through_list: onward.through_list,
-        recipient: OutboundRecipient {
-            destination: onward.to.domain().as_str().to_owned(),
-            address: onward.to.clone().into(),
-            notify,
-            original,
-        },
+        recipient,
     }
 }
 
@@ -156,7 +149,7 @@ pub(super) struct RequestBuilder<'a> {
     pub(super) envelope: &'a Envelope,
     pub(super) messages: &'a [(TenantId, Ingested)],
     pub(super) info: MessageInfo<'a>,
-    pub(super) copies: &'a [Copy],
+    pub(super) copies: &'a Copies<'a>,
     pub(super) remote: &'a RemoteCopies,
 }
 
@@ -164,7 +157,7 @@ impl RequestBuilder<'_> {
     /// One request for these copies, in as few Accept commands as possible.
     pub(super) fn request(&self, bundle: &[usize]) -> Request {
         let (here, remote_copies): (Vec<usize>, Vec<usize>) =
-            bundle.iter().partition(|&&copy| copy < self.copies.len());
+            bundle.iter().partition(|&&copy| copy < self.copies.count());
         let first = remote_copies.first().map(|&copy| self.remote_copies(copy).group);
         let group = self
             .envelope
@@ -174,12 +167,9 @@ impl RequestBuilder<'_> {
             .or(first)
             .unwrap_or(GroupId::DIRECTORY);
         let mut acceptances = AcceptanceBuilder::default();
-        for (tenant, ingested) in self.messages {
-            let about: Vec<usize> = here.iter().copied().filter(|&copy| self.copies[copy].tenant == *tenant).collect();
-            if !about.is_empty() {
-                let sender = self.envelope.mail.sender.clone();
-                let targets = targets(self.copies, &about);
-                acceptances.add_fan_out(FanOut { message: ingested.message.clone(), sender, targets }, about);
+        for message @ (tenant, ingested) in self.messages {
+            if let Some((fan_out, about)) = self.copies.fan_out(message, &here) {
+                acceptances.add_fan_out(fan_out, about);
             }
             for about in self.by_sender_and_origin(*tenant, &remote_copies) {
                 for about in about.chunks(RECIPIENTS_MAX) {
@@ -192,7 +182,7 @@ impl RequestBuilder<'_> {
     }
 
     fn remote_copies(&self, copy: usize) -> &RemoteCopy {
-        &self.remote.remote_copies[copy - self.copies.len()]
+        &self.remote.remote_copies[copy - self.copies.count()]
     }
 
     /// The remote copies of a tenant by sender and origin, in order of appearance.
@@ -221,7 +211,7 @@ impl RequestBuilder<'_> {
         Outbound {
             message: ingested.message.clone(),
             sender: first.sender.clone(),
-            options: self.options(first, &recipients),
+            options: forwarded_options(self.options(first, &recipients), first.through_list),
             recipients,
             origin: first.origin.clone(),
             message_id: ingested.message_id.clone(),
@@ -236,16 +226,15 @@ impl RequestBuilder<'_> {
         let sender_needs_utf8 = matches!(&first.sender, ReversePath::Address(address) if address.needs_utf8());
         let address_needs_utf8 =
             sender_needs_utf8 || recipients.iter().any(|to| !to.is_local() && to.address.needs_utf8());
-        let of_sender = !first.through_list;
         EnvelopeOptions {
-            ret: mail.ret.filter(|_| of_sender),
-            envelope_id: mail.envelope_id.clone().filter(|_| of_sender),
+            ret: mail.ret,
+            envelope_id: mail.envelope_id.clone(),
             eight_bit: mail.body == Body::EightBitMime || info.eight_bit,
             // RFC 6531 3.1: SMTPUTF8 only if the client requested it and it is needed. A header in Latin-1 does not
             // need it.
             utf8: mail.utf8 && (address_needs_utf8 || info.eight_bit_header),
             require_tls: mail.require_tls,
-            deliver_by: self.envelope.deliver_by.filter(|_| of_sender),
+            deliver_by: self.envelope.deliver_by,
             author_checked: self.envelope.submitter.is_some() && !info.is_redirected,
         }
     }

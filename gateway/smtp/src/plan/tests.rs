@@ -1,9 +1,9 @@
 //! Tests of the plan as tables: recipients, and the commands for each group.
 
 use securanet_gateway::model::{
-    Address, DomainId, EmailId, Epoch, KeyedHash, MailboxId, Uid, UnixMillis,
+    AccountId, Address, Command, DomainId, Epoch, GroupId, KeyedHash, Reply as StoreReply, ReversePath, UnixMillis,
     content::{NewMessage, Sealed},
-    delivery::{FanOut, FanOutTarget},
+    delivery::{DeliverTo, FanOut, FanOutTarget, QueueCommand},
     directory::LocalRecipient,
     outbound::{Acceptance, AcceptedItem, Notify, Origin, Outbound, OutboundCommand, OutboundReply},
 };
@@ -275,26 +275,4 @@ fn rfc_2033_each_group_and_each_list_has_its_own_request() {
         true,
         &["4: deliver Enforced 1", "4: deliver Admitted 5", "2: deliver Enforced 2", "4: fan out 4(3) 5(4)"],
     );
-}
-
-#[test]
-fn store_replies_map_to_copy_results() {
-    let outcome = |delivered| Some(StoreReply::Deliver(DeliverReply::Outcomes(vec![delivered])));
-    let stored = Delivered::Stored { mailbox: MailboxId::new(1), uid: Uid::new(1), email: EmailId::new(1) };
-    let refused = |refusal| outcome(Delivered::Refused(refusal));
-    let severity = |reply: Option<StoreReply>| copy_result(reply.as_ref(), 0).severity();
-    assert_eq!(copy_result(outcome(stored).as_ref(), 0), CopyResult::Stored { duplicate: false });
-    assert_eq!(copy_result(outcome(Delivered::Duplicate).as_ref(), 0), CopyResult::Stored { duplicate: true });
-    assert_eq!(
-        copy_result(Some(&StoreReply::Queue(QueueReply::Queued(1))), 0),
-        CopyResult::Queued { duplicate: false }
-    );
-    assert_eq!(copy_result(refused(AccountRefusal::OverQuota).as_ref(), 0), CopyResult::OverQuota);
-    assert_eq!(copy_result(refused(AccountRefusal::NoAccount).as_ref(), 0), CopyResult::AccountMoved);
-    assert_eq!(copy_result(refused(AccountRefusal::WrongEpoch(Epoch::new(2))).as_ref(), 0), CopyResult::AccountMoved);
-    assert_eq!(severity(Some(StoreReply::Queue(QueueReply::WindowFull(GroupId::new(1))))), 3);
-    assert_eq!(severity(Some(StoreReply::Unknown)), 5);
-    assert_eq!(severity(Some(StoreReply::WrongGroup)), 5);
-    assert_eq!(severity(None), 5);
-    assert_eq!(copy_result(outcome(Delivered::Duplicate).as_ref(), 1).severity(), 5);
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     client::StoreClient,
-    deposit::recipient_prefix,
+    local_delivery::recipient_prefix,
     model::{
         AccountId, Answer, Command, EmailId, Freshness, GroupId, Query, ReversePath, StoreError, TenantId, Uid,
         account::{AccountAnswer, AccountCommand, AccountQuery, UidSet},

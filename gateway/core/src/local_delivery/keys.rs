@@ -1,18 +1,7 @@
-//! Builds deliveries to local accounts, for SMTP and for the queue worker.
+//! Keys by which stores recognise a second delivery of a message.
 
-use std::fmt::Display;
+use securanet_model::{AccountId, GroupId, KeyedHash, ReversePath, content::Ingested, outbound::RecipientId};
 
-use securanet_model::{
-    AccountId, GroupId, KeyedHash, ReversePath,
-    account::AccountRef,
-    content::{Ingested, Sealed},
-    delivery::DeliverTo,
-    directory::LocalRecipient,
-    outbound::RecipientId,
-};
-
-/// Format version of a recipient's prefix in its [`Sealed`]: plain bytes.
-const PREFIX_FORMAT: u8 = 1;
 /// Key derivation context of [`duplicate_key`]. Frozen: stores keep its results for three days.
 const REPEAT_CONTEXT: &str = "securanet-mail 1 repeat of a message for one account";
 /// Key derivation context of [`once_key`]; frozen too.
@@ -21,23 +10,6 @@ const ONCE_CONTEXT: &str = "securanet-mail 1 delivery of a message without a Mes
 const ONWARD_CONTEXT: &str = "securanet-mail 1 mail of a recipient of the queue that is sent on";
 /// Key derivation context of [`queued_delivery_key`]; frozen too.
 const WAITING_CONTEXT: &str = "securanet-mail 1 delivery of a recipient of the queue to one account";
-
-/// The header fields per recipient, which precede Received (RFC 5321 4.4).
-pub fn recipient_prefix(sender: &ReversePath, delivered_to: &impl Display) -> Vec<u8> {
-    format!("Return-Path: {sender}\r\nDelivered-To: {delivered_to}\r\n").into_bytes()
-}
-
-/// The delivery to one account, with its own header fields.
-#[must_use]
-pub fn deliver_to(account: &LocalRecipient, prefix: &[u8], duplicate_key: Option<KeyedHash>) -> DeliverTo {
-    DeliverTo {
-        account: AccountRef { id: account.account, epoch: account.epoch },
-        folder: account.folder.clone(),
-        prefix: Sealed::plain(PREFIX_FORMAT, prefix.to_vec()),
-        prefix_size_bytes: prefix.len() as u64,
-        duplicate_key,
-    }
-}
 
 /// Identifies a duplicate submission for an account: if the 250 was lost, the client sends the message again. Messages
 /// without a Message-ID have no key, since a duplicate cannot be told from a second message with the same text.
@@ -86,28 +58,10 @@ fn first_half(hasher: &blake3::Hasher) -> KeyedHash {
 
 #[cfg(test)]
 mod tests {
-    use securanet_model::{Address, UnixMillis, content::NewMessage};
+    use securanet_model::Address;
 
     use super::*;
-
-    fn ingested(message_id: Option<&str>) -> Ingested {
-        let sealed = Sealed::plain(1, Vec::new());
-        Ingested {
-            message: NewMessage {
-                size_bytes: 10,
-                recipe: sealed.clone(),
-                blobs: Vec::new(),
-                summary: sealed,
-                thread_keys: Vec::new(),
-                internal_date: None,
-            },
-            received_count: 0,
-            duplicate_key: KeyedHash([7; 16]),
-            message_id: message_id.map(str::to_owned),
-            delivered_to: Vec::new(),
-            lease_until: UnixMillis::new(0),
-        }
-    }
+    use crate::test_shards::ingested;
 
     fn hex(key: KeyedHash) -> String {
         key.0.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -178,11 +132,5 @@ mod tests {
             key(1, 2, 3, &[]),
             queued_delivery_key(GroupId::new(1), RecipientId { item: 2, position: 3 }, AccountId::new(0))
         );
-    }
-
-    #[test]
-    fn recipient_prefix_has_return_path_and_delivered_to() {
-        let fields = recipient_prefix(&ReversePath::Null, &"postmaster");
-        assert_eq!(fields, b"Return-Path: <>\r\nDelivered-To: postmaster\r\n");
     }
 }

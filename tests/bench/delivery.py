@@ -37,9 +37,14 @@ class NotSettled(RuntimeError):
     """A server has deferred a message: Postfix does so for five minutes when Dovecot responds slowly once."""
 
 
+class Baseline(servers.Securanet):
+    name = "baseline"
+
+
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--securanet", required=True, help="the binary to measure")
+    parser.add_argument("--baseline", help="another SecuraNET binary to compare with, instead of Postfix and Dovecot")
     parser.add_argument("--load", required=True, help="the generator")
     parser.add_argument("--scale", type=float, default=1, help="factor for the number of messages (default 1: a few minutes)")
     parser.add_argument("--rounds", type=int, default=1, help="number of measurements; the median is printed")
@@ -53,7 +58,7 @@ def arguments():
 
 def messages(server, shape, scale):
     ours, theirs = SHAPES.get(shape, (5000, 1000))
-    return int((ours if server == "securanet" else theirs) * scale)
+    return int((theirs if server == "rival" else ours) * scale)
 
 
 def empty_bytes(server):
@@ -150,7 +155,9 @@ def main():
     shapes = [tuple(map(int, shape.split(":"))) for shape in options.shape or []] or list(SHAPES)
     makers = {"securanet": lambda folder: servers.Securanet(folder, options.securanet),
               "rival": lambda folder: servers.PostfixDovecot(folder, options.mailboxes)}
-    if options.only:
+    if options.baseline:
+        makers = {"securanet": makers["securanet"], "baseline": lambda folder: Baseline(folder, options.baseline)}
+    elif options.only:
         makers = {options.only: makers[options.only]}
     base = tempfile.mkdtemp(prefix="securanet-bench-", dir=options.directory)
     os.chmod(base, 0o711)

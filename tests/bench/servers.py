@@ -5,6 +5,7 @@ load on the server), `count` (messages in the mailboxes, by IMAP), `stop`, and `
 and indexes; the caller subtracts that of an empty server).
 """
 
+import contextlib
 import json
 import os
 import signal
@@ -112,6 +113,14 @@ class Server:
     def cpu_seconds(self):
         return sum(descendants([child.pid for child in self.children]).values()) / TICKS
 
+    def memory_bytes(self):
+        """The proportional set size of all processes: shared pages count once."""
+        total = 0
+        for process in descendants([child.pid for child in self.children]):
+            with contextlib.suppress(OSError), open(f"/proc/{process}/smaps_rollup") as file:
+                total += sum(1024 * int(line.split()[1]) for line in file if line.startswith("Pss:"))
+        return total
+
     def stop(self):
         everything = set(descendants([child.pid for child in self.children]))
         for child in self.children:
@@ -181,6 +190,21 @@ class Securanet(Server):
     def stored(self):
         """The whole data directory: WALs, Raft log, tables, blobs, and RocksDB's manifests and info logs."""
         return disk_bytes([os.path.join(self.folder, "data")])
+
+
+class Dovecot(Server):
+    """Debian's Dovecot alone, for IMAP."""
+
+    name = "Dovecot"
+    password = "secret"
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.lmtp, self.imap = free_ports(2)
+
+    def start(self, _users):
+        self.spawn([f"{RIVALS}/dovecot", f"{self.folder}/dovecot", str(self.lmtp), str(self.imap)], f"{self.folder}/log")
+        await_port(self.imap, self.name)
 
 
 class PostfixDovecot(Server):

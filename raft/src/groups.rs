@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::{join_all, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use parking_lot::Mutex;
 use securanet_model::{
     Answer, BlobId, Command, Execute, Freshness, GroupId, Query, ReplicaId, Reply, StoreError,
@@ -74,7 +74,12 @@ impl Groups {
     /// # Errors
     /// [`RaftError`]: invalid settings, the directory of another replica, groups that are not configured, damaged rows,
     /// a log that has lost synced writes, a disk error.
-    pub async fn open(settings: Settings, stores: &Stores) -> Result<Self, RaftError> {
+    pub fn open(settings: Settings, stores: &Stores) -> BoxFuture<'_, Result<Self, RaftError>> {
+        // Boxed: the body of an async function is compiled in each crate that awaits it, and this one contains openraft.
+        Box::pin(Self::start(settings, stores))
+    }
+
+    async fn start(settings: Settings, stores: &Stores) -> Result<Self, RaftError> {
         settings.check()?;
         stores.lost_writes().map_or(Ok(()), |lost| Err(RaftError::LostWrites(lost)))?;
         let log = LogStore::open(stores.log.clone(), settings.log_cache_bytes_max, settings.fatal.clone())?;

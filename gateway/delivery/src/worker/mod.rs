@@ -63,6 +63,7 @@ use securanet_gateway::{
         directory::{DirectoryAnswer, DirectoryQuery},
         outbound::{ItemView, Origin, Taken, WorkerId},
     },
+    store::BoxFuture,
 };
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -170,7 +171,12 @@ impl Worker {
     }
 
     /// Runs until the node drains, then stops as described in the module documentation.
-    pub async fn run(self, shutdown: Shutdown) {
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        // Boxed, so that the worker is compiled in this crate and not in its caller's.
+        Box::pin(self.run_until(shutdown))
+    }
+
+    async fn run_until(self, shutdown: Shutdown) {
         let core = Arc::new(Core::new(self.parts, shutdown));
         let Some(shards) = core.shards().await else { return };
         let mut groups = JoinSet::new();

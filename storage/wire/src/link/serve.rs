@@ -131,6 +131,29 @@ pub async fn serve(
     bounds: Bounds,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), LinkError> {
+    serve_boxed(listener, credentials, served, bounds, Box::pin(stop)).await
+}
+
+type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Neither generic nor async, so that the HTTP/2 server is compiled once, in this crate.
+fn serve_boxed(
+    listener: TcpListener,
+    credentials: Arc<Credentials>,
+    served: Served,
+    bounds: Bounds,
+    stop: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, Result<(), LinkError>> {
+    Box::pin(serve_until(listener, credentials, served, bounds, stop))
+}
+
+async fn serve_until(
+    listener: TcpListener,
+    credentials: Arc<Credentials>,
+    served: Served,
+    bounds: Bounds,
+    stop: BoxFuture<'_, ()>,
+) -> Result<(), LinkError> {
     // Connections are handed over one at a time, and the receiver awaits nothing, so more than a few never wait.
     let (nodes, node_connections) = mpsc::channel::<io::Result<Connection<PeerInfo>>>(16);
     let (joining, joining_connections) = mpsc::channel::<io::Result<Connection<()>>>(16);

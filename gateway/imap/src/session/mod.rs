@@ -352,9 +352,14 @@ impl Session {
         if self.wire.buffered().len() >= READ_AHEAD_BYTES_MAX {
             return Ok(());
         }
-        match self.wire.fill(Duration::ZERO).await {
-            Ok(()) | Err(StreamError::ReadTimeout) => Ok(()),
-            Err(error) => Err(error.into()),
+        // Even a timeout of zero would wait for the timer's next millisecond. Yielding lets the runtime poll the socket.
+        tokio::select! {
+            biased;
+            filled = self.wire.fill(KEEPALIVE_INTERVAL) => match filled {
+                Ok(()) | Err(StreamError::ReadTimeout) => Ok(()),
+                Err(error) => Err(error.into()),
+            },
+            () = tokio::task::yield_now() => Ok(()),
         }
     }
 

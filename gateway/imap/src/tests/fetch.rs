@@ -168,3 +168,15 @@ async fn large_message_is_streamed_in_pieces() {
     let answer = client.ok("FETCH 1 BODY.PEEK[TEXT]").await;
     assert!(answer.contains(&body) && answer.ends_with("\nOK Fetch completed"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn fetch_of_content_waits_for_no_timer() {
+    let server = Server::new();
+    server.store.fill(20);
+    let mut client = server.inbox().await;
+    // Between two ticks of the paused clock, any wait for a timer advances it.
+    tokio::time::advance(std::time::Duration::from_micros(500)).await;
+    let before = tokio::time::Instant::now();
+    client.ok("FETCH 1:* BODY.PEEK[]").await;
+    assert_eq!(tokio::time::Instant::now(), before);
+}

@@ -14,6 +14,7 @@ mod connection_setup;
 pub mod error;
 pub mod fuzz;
 pub mod handshake;
+pub mod keyed_semaphore;
 pub mod line;
 pub mod line_endings;
 pub mod listener;

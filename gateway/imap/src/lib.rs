@@ -18,7 +18,6 @@ pub mod fuzz;
 pub mod grammar;
 mod mailbox;
 pub mod metric;
-mod per_account;
 mod response;
 mod search;
 mod session;
@@ -31,8 +30,10 @@ use std::sync::Arc;
 use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
+    keyed_semaphore::KeyedSemaphore,
     login::Authenticator,
     message_list::MessageLists,
+    model::AccountId,
     store::BoxFuture,
 };
 use tracing::Instrument as _;
@@ -51,7 +52,7 @@ pub struct Imap {
     recents: mailbox::Recents,
     searches: search::Searches,
     /// Limits the listings of accounts with thousands of mailboxes.
-    listings: per_account::PerAccount,
+    listings: KeyedSemaphore<AccountId>,
 }
 
 impl Imap {
@@ -59,7 +60,7 @@ impl Imap {
     #[must_use]
     pub fn new(store: StoreClient, authenticator: Arc<Authenticator>, settings: ImapSettings) -> Self {
         let searches = search::Searches::new(settings.searches_per_account_max);
-        let listings = per_account::PerAccount::new(command::list::LARGE_LISTINGS_MAX);
+        let listings = KeyedSemaphore::new(command::list::LARGE_LISTINGS_MAX);
         let lists = MessageLists::new(settings.message_list_cache_bytes);
         Self { store, authenticator, settings, lists, recents: mailbox::Recents::default(), searches, listings }
     }

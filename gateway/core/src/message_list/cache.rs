@@ -1,21 +1,16 @@
 //! The message lists of a gateway: reads them, keeps them current, and drops the least recently used ones.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
-};
-
 use lru::LruCache;
 use parking_lot::Mutex;
 use securanet_model::{
     MailboxId, ModSeq, StoreError,
     account::{AccountAnswer, AccountQuery, AccountRef, AccountRefusal, Changes, MailboxInfo, PageQuery, UidSet},
 };
-use tokio::sync::OwnedMutexGuard;
 
 use super::{MessageList, Version, size_bytes};
 use crate::{
     client::{AccountLocation, StoreClient, unexpected},
+    keyed_semaphore::KeyedSemaphore,
     metric,
 };
 
@@ -37,7 +32,7 @@ pub struct MessageLists {
     size_bytes_max: usize,
     cached: Mutex<Cached>,
     /// Locks of the mailboxes that are being read: sessions that open one at the same time share the result.
-    reading: Mutex<HashMap<Key, Weak<tokio::sync::Mutex<()>>>>,
+    reading: KeyedSemaphore<Key>,
 }
 
 struct Cached {
@@ -50,7 +45,7 @@ impl MessageLists {
     #[must_use]
     pub fn new(size_bytes_max: usize) -> Self {
         let cached = Mutex::new(Cached { lists: LruCache::unbounded(), size_bytes: 0 });
-        Self { size_bytes_max, cached, reading: Mutex::default() }
+        Self { size_bytes_max, cached, reading: KeyedSemaphore::new(1) }
     }
 
     /// The messages of a mailbox whose row the caller has just read, and the row that belongs to them: the same one or
@@ -71,7 +66,7 @@ impl MessageLists {
             return Ok(opened);
         }
         let fits = size_bytes(mailbox.messages) <= self.size_bytes_max;
-        let _reading = if fits { Some(self.lock(key).await) } else { None };
+        let _reading = if fits { self.reading.acquire(key).await } else { None };
         let read_meanwhile = self.get(key).filter(|list| Some(list.version) != tried);
         if let Some(opened) = self.reuse(read_meanwhile, store, place, &mailbox).await? {
             return Ok(opened);
@@ -133,16 +128,6 @@ impl MessageLists {
 
     fn get(&self, key: Key) -> Option<MessageList> {
         self.cached.lock().lists.get(&key).cloned()
-    }
-
-    fn lock(&self, key: Key) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut reading = self.reading.lock();
-        if reading.len() == reading.capacity() {
-            reading.retain(|_, lock| lock.strong_count() > 0);
-        }
-        let lock = reading.get(&key).and_then(Weak::upgrade).unwrap_or_default();
-        reading.insert(key, Arc::downgrade(&lock));
-        lock.lock_owned()
     }
 }
 

@@ -131,8 +131,8 @@ impl<T: HasUid> Chunked<T> {
     }
 
     /// Whether both use the same memory.
-    #[must_use]
-    pub fn is_shared_with(&self, other: &Self) -> bool {
+    #[cfg(test)]
+    pub(super) fn is_shared_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.chunks, &other.chunks)
     }
 

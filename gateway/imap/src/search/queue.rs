@@ -7,10 +7,8 @@
 
 use std::thread::available_parallelism;
 
-use securanet_gateway::model::AccountId;
+use securanet_gateway::{keyed_semaphore::KeyedSemaphore, model::AccountId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-
-use crate::per_account::PerAccount;
 
 /// Concurrently searched messages per core: some wait for a store while others are matched.
 const PERMITS_PER_CORE: usize = 2;
@@ -18,13 +16,13 @@ const PERMITS_PER_CORE: usize = 2;
 /// Permits for searches in message content.
 pub(crate) struct Searches {
     permits: Semaphore,
-    accounts: PerAccount,
+    accounts: KeyedSemaphore<AccountId>,
 }
 
 impl Searches {
     pub(crate) fn new(per_account_max: usize) -> Self {
         let cores = available_parallelism().map_or(1, std::num::NonZero::get);
-        Self { permits: Semaphore::new(cores * PERMITS_PER_CORE), accounts: PerAccount::new(per_account_max) }
+        Self { permits: Semaphore::new(cores * PERMITS_PER_CORE), accounts: KeyedSemaphore::new(per_account_max) }
     }
 
     /// Waits for a permit of the account, which the search holds until its end.

@@ -1,34 +1,35 @@
-//! Limits the number of concurrent operations per account; further ones wait.
+//! Limits the number of concurrent operations for each account, mailbox or other key; further ones wait.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 use parking_lot::Mutex;
-use securanet_gateway::model::AccountId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// When this many accounts are known, idle ones are removed.
-const ACCOUNTS_KEPT: usize = 1000;
+/// When this many keys are known, idle ones are removed.
+const KEYS_KEPT: usize = 1000;
 
-/// One semaphore for each account.
-pub(crate) struct PerAccount {
+/// One semaphore for each key.
+pub struct KeyedSemaphore<K> {
     permits: usize,
-    accounts: Mutex<HashMap<AccountId, Arc<Semaphore>>>,
+    keys: Mutex<HashMap<K, Arc<Semaphore>>>,
 }
 
-impl PerAccount {
-    pub(crate) fn new(permits: usize) -> Self {
-        Self { permits, accounts: Mutex::default() }
+impl<K: Eq + Hash> KeyedSemaphore<K> {
+    /// Each key has this many permits.
+    #[must_use]
+    pub fn new(permits: usize) -> Self {
+        Self { permits, keys: Mutex::default() }
     }
 
     /// Waits for a permit. It is never `None`, because the semaphore is not closed.
-    pub(crate) async fn acquire(&self, account: AccountId) -> Option<OwnedSemaphorePermit> {
+    pub async fn acquire(&self, key: K) -> Option<OwnedSemaphorePermit> {
         let own = {
-            let mut accounts = self.accounts.lock();
-            if accounts.len() >= ACCOUNTS_KEPT {
+            let mut keys = self.keys.lock();
+            if keys.len() >= KEYS_KEPT {
                 // Permits and waiting tasks hold a reference to the semaphore.
-                accounts.retain(|_, permits| Arc::strong_count(permits) > 1);
+                keys.retain(|_, permits| Arc::strong_count(permits) > 1);
             }
-            accounts.entry(account).or_insert_with(|| Arc::new(Semaphore::new(self.permits))).clone()
+            keys.entry(key).or_insert_with(|| Arc::new(Semaphore::new(self.permits))).clone()
         };
         own.acquire_owned().await.ok()
     }
@@ -36,11 +37,13 @@ impl PerAccount {
 
 #[cfg(test)]
 mod tests {
+    use securanet_model::AccountId;
+
     use super::*;
 
     #[tokio::test]
     async fn account_waits_only_for_its_own_permits() {
-        let permits = PerAccount::new(2);
+        let permits = KeyedSemaphore::new(2);
         let (ann, bob) = (AccountId::new(1), AccountId::new(2));
         let first = permits.acquire(ann).await;
         let _second = permits.acquire(ann).await;

@@ -70,7 +70,7 @@ docs:
 bench: ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes some minutes)
 	tests/bench/delivery.sh
 
-bench-reading: ## IMAP benchmark beside Dovecot; prints two tables (wants root, takes two minutes)
+bench-reading: ## IMAP benchmark beside Dovecot; prints two tables (wants root, takes some minutes)
 	tests/bench/reading.sh
 
 bench-sending: ## Sending benchmark beside Postfix, with dead destinations; prints a table (wants root, takes some minutes)

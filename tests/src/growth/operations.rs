@@ -35,10 +35,7 @@ const OPERATIONS: [Operation; 8] = [
     operation("deliver to a small account", 50, |clients| clients.store.deliver_to_next(&mut clients.smtp)),
     operation("deliver to the large account", 50, |clients| clients.store.deliver(&mut clients.smtp, LARGE)),
     operation("SELECT in a small account", 50, |clients| clients.select(Mailbox::Small)),
-    operation("SELECT in the large account, for each 1,000 messages", 5, |clients| {
-        // It has to read the UID of each message.
-        Ok(clients.select(Mailbox::Large)?.mul_f64(1000.0 / clients.store.sizes.large as f64))
-    }),
+    operation("SELECT in the large account", 50, |clients| clients.select(Mailbox::Large)),
     operation("FETCH of one message in a small account", 50, |clients| clients.fetch_one(Mailbox::Small)),
     operation("FETCH of one message in the large account", 50, |clients| clients.fetch_one(Mailbox::Large)),
     operation("FETCH of 100 envelopes in a small account", 50, |clients| clients.fetch_page(Mailbox::Small)),

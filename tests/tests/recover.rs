@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    path::PathBuf,
     process::Command,
     thread::sleep,
     time::{Duration, Instant},
@@ -197,13 +198,21 @@ fn recovery_of_some_groups_removes_the_lost_nodes_from_the_directory() {
     await_inbox(&a, "bob", &["m-1"]);
 }
 
-/// Changes one bit in the write-ahead log of a stopped server, near its end.
-fn damage_log(server: &Server) {
+/// The current file of a server's write-ahead log, and its size.
+fn end_of_log(server: &Server) -> (PathBuf, usize) {
     let files = fs::read_dir(server.folder().join("data/log")).unwrap().map(|file| file.unwrap().path());
     let wal = files.filter(|file| file.extension().is_some_and(|name| name == "log")).max().unwrap();
+    let size = fs::read(&wal).unwrap().len();
+    (wal, size)
+}
+
+/// Changes one bit in the first record after an earlier end of the log, so that all writes since then are lost. The last
+/// records of a killed server may be unsynced or unacknowledged, and their loss is no damage.
+fn damage_log((wal, end): (PathBuf, usize)) {
+    // RocksDB does not check the up to six bytes of padding before a record.
+    const PADDING_BYTES_MAX: usize = 6;
     let mut bytes = fs::read(&wal).unwrap();
-    let at = bytes.len() * 9 / 10;
-    bytes[at] ^= 1;
+    bytes[end + PADDING_BYTES_MAX] ^= 1;
     fs::write(wal, bytes).unwrap();
 }
 
@@ -218,9 +227,10 @@ fn single_node_with_a_damaged_log_starts_only_after_consent() {
     assert!(refused(&alone, &["group", "recover"]).contains("there is nothing to recover"));
     // The start moves the old entries from the write-ahead log to tables.
     alone.restart().unwrap();
+    let before_delivery = end_of_log(&alone);
     deliver(&alone, "m-3");
     alone.kill();
-    damage_log(&alone);
+    damage_log(before_delivery);
 
     alone.begin().unwrap();
     wait_until("it refuses to start", || !alone.is_running());

@@ -204,15 +204,16 @@ fn replicas_fall_behind(sites: &Sites, prometheus: &Prometheus) -> anyhow::Resul
     // Groups whose leader stays know how far a member is behind.
     wait("the leaders are at home", || Ok(a.log().matches("TransferLeader").count() >= 6))?;
     a.cli(&["account", "add", &address("ida"), "--site", "site-a"], "a long password\n")?;
+    // Below 2 Mbit/s, a chunk of a snapshot does not arrive within its time limit.
     let narrow = || {
         ["site-a", "site-b"]
             .iter()
             .flat_map(|site| sites.pipes(site, "site-c"))
-            .for_each(|pipe| pipe.set_rate(Some(100_000)))
+            .for_each(|pipe| pipe.set_rate(Some(300_000)))
     };
     prometheus.fires(&["BlobsAwaited"], || {
         narrow();
-        deliver(sites, &["ida"], 2, 300)
+        deliver(sites, &["ida"], 4, 300)
     })?;
     sites.quicken();
     prometheus.fires(&["MemberSilent", "MemberLags", "NoNodeMayBeLost", "NoSiteMayBeLost"], || {
@@ -221,7 +222,7 @@ fn replicas_fall_behind(sites: &Sites, prometheus: &Prometheus) -> anyhow::Resul
     })?;
     prometheus.fires(&["ReplicaHollow", "VotersMissing"], || {
         a.cli(&["node", "remove", "c", "--force"], "")?;
-        deliver(sites, &["ida"], 10, 300)?;
+        deliver(sites, &["ida"], 20, 300)?;
         // Once the log is purged, the new replica gets a snapshot.
         prometheus.await_no_group("securanet_group_log_bytes%3E50000")?;
         fs::remove_dir_all(c.data())?;

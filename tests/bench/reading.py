@@ -6,7 +6,8 @@ client core 1, and take turns in each measurement. A first round, in which both 
 are medians; every response is checked for the expected number of messages. Memory is the proportional set size of all
 processes.
 
-The second table has SecuraNET alone, with mailboxes of 10 and 100 times the size.
+The second table has SecuraNET alone, with mailboxes of 10 and 100 times the size. Its last rows are measured on a gateway
+in its own process: on a store, the block cache also grows when a mailbox is read.
 """
 
 import argparse
@@ -94,6 +95,11 @@ class Reader:
     def select_changed(self):
         """No session reads the change before this SELECT."""
         self.append()
+        return self.select()
+
+    def select_after_other_write(self):
+        """The mailbox is unchanged, but the server and the client have done the same work as before `select_changed`."""
+        self.other.append("Other", [self.sample])
         return self.select()
 
     def fetch(self, item, numbers="1:*"):
@@ -195,6 +201,7 @@ def large_mailboxes(server, messages, rounds):
         client.ask(f"CREATE x{factor}")
         for _ in range(factor):
             client.ask(f"COPY 1:{count} x{factor}")
+    client.ask("CREATE Other")
     client.close()
     restart(server)
     print(f"\n{'SecuraNET':<56}{'first':>12}{'second':>12}{'ratio':>8}")
@@ -205,8 +212,13 @@ def large_mailboxes(server, messages, rounds):
     row(f"SELECT, unchanged: {100 * count:,}, {count:,} messages", "ms", *in_turns([large.select, small.select], rounds, 50))
     for reader in (small, large):
         name = f"SELECT of {reader.count:,}: after a new message, unchanged"
-        row(name, "ms", *in_turns([reader.select_changed, reader.select], rounds, 20))
-    for name, new_message in ((f"{SHARING_SESSIONS:,} sessions: on {10 * count:,} messages, on none", None),
+        changed, *unchanged = in_turns([reader.select_changed, reader.select, reader.select_after_other_write], rounds, 20)
+        row(name, "ms", changed, unchanged[0])
+        row("the same, after a new message in another mailbox", "ms", changed, unchanged[1])
+
+
+def shared_lists(server, where, messages):
+    for name, new_message in ((f"{where}, {SHARING_SESSIONS:,} sessions: {10 * len(messages):,} messages, none", None),
                               ("the same after a new message", messages[1])):
         used = [idle_sessions_bytes(server, mailbox, SHARING_SESSIONS, new_message) for mailbox in ("x10", "Empty")]
         row(name, "MiB", *(each / 2**20 for each in used))
@@ -231,6 +243,12 @@ def main():
                 theirs.stop()
             if options.only != "dovecot":
                 large_mailboxes(ours, messages, options.rounds)
+                shared_lists(ours, "node", messages)
+                gateway = servers.Gateway(f"{base}/gateway", ours)
+                try:
+                    shared_lists(gateway, "gateway", messages)
+                finally:
+                    gateway.stop()
         finally:
             ours.stop()
             theirs.stop()

@@ -152,15 +152,20 @@ class Securanet(Server):
         self.binary = binary
         self.smtp, self.imap, self.admin = free_ports(3)
         self.wrapper = os.environ.get("BENCH_WRAPPER", "").split()
+        self.settings = 'data_directory = "data"\n'
 
-    def start(self, users):
+    def write_config(self):
         config = os.path.join(self.folder, "node.toml")
-        text = f'hostname = "mail.{DOMAIN}"\ndata_directory = "data"\n[admin]\naddress = "127.0.0.1:{self.admin}"\n'
+        text = f'hostname = "mail.{DOMAIN}"\n{self.settings}[admin]\naddress = "127.0.0.1:{self.admin}"\n'
         for protocol, port in (("smtp", self.smtp), ("imap", self.imap)):
             text += (f'[[listener]]\nname = "{protocol}"\nprotocol = "{protocol}"\naddress = "127.0.0.1:{port}"\n'
                      'tls = "none"\ntrusted_networks = ["127.0.0.1/32"]\nconnections_per_address_max = 2000\n')
         with open(config, "w") as out:
             out.write(text)
+        return config
+
+    def start(self, users):
+        config = self.write_config()
         fresh = not os.path.exists(os.path.join(self.folder, "data"))
         addresses = os.path.join(self.folder, "data", "addresses.json")
         if os.path.exists(addresses):
@@ -179,6 +184,7 @@ class Securanet(Server):
         done = subprocess.run([self.binary, *words, "--config", config], input=given.encode(), capture_output=True)
         if done.returncode:
             raise RuntimeError(f"securanet {words}: {done.stderr.decode()}")
+        return done.stdout.decode()
 
     def settled(self):
         """A message to a single recipient is in the mailbox before the 250."""
@@ -190,6 +196,24 @@ class Securanet(Server):
     def stored(self):
         """The whole data directory: WALs, Raft log, tables, blobs, and RocksDB's manifests and info logs."""
         return disk_bytes([os.path.join(self.folder, "data")])
+
+
+class Gateway(Securanet):
+    """A gateway in its own process. The server that is given becomes the store of their cluster."""
+
+    def __init__(self, folder, store):
+        super().__init__(folder, store.binary)
+        store.stop()
+        store.settings += f'[cluster]\nnode = "store"\naddress = "127.0.0.1:{free_ports(1)[0]}"\n'
+        store.cli(store.write_config(), ["create-cluster"])
+        store.start([])
+        token = store.cli(store.write_config(), ["node", "token"]).strip()
+        self.settings = 'roles = ["gateway"]\nstate_directory = "state"\n[cluster]\nnode = "gateway"\n'
+        self.cli(self.write_config(), ["join", "--token", token])
+
+    def start(self, _users):
+        self.spawn([self.binary, "run", "--config", self.write_config()], os.path.join(self.folder, "log"))
+        await_port(self.imap, "the gateway")
 
 
 class Dovecot(Server):

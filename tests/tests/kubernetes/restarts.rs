@@ -74,7 +74,7 @@ fn three_clusters_that_restart_in_the_same_second_stop_one_store_at_a_time() {
 }
 
 const PREVIOUS: &str = "localhost/securanet:previous";
-/// The previous release has neither enrolment nor a delay, so its pods have both roles and a preStop hook.
+/// A cluster that was formed with tokens: its pods have both roles and a preStop hook.
 const PREVIOUS_FILE: &str = r#"
 data_directory = "/var/lib/securanet/data"
 cluster.address = "0.0.0.0:2600"

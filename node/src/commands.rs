@@ -72,7 +72,7 @@ fn quota(quota: &QuotaArgs) -> Value {
 }
 
 /// Reads a password: from the terminal twice, or one line from standard input.
-fn read_password() -> anyhow::Result<String> {
+pub(crate) fn read_password() -> anyhow::Result<String> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
         let mut line = String::new();
@@ -124,11 +124,15 @@ fn account_path(address: &str) -> String {
 /// `securanet account`
 pub(crate) async fn account(api: &AdminApi, action: Account) -> Done {
     match action {
-        Account::Add { address, name, no_password, site, quota: limits } => {
-            let password = if no_password { None } else { Some(read_password()?) };
-            let new = json!({
+        Account::Add { address, name, no_password, source, site, quota: limits } => {
+            let password = if no_password || source.is_some() { None } else { Some(read_password()?) };
+            let mut new = json!({
                 "address": address, "display_name": name, "password": password, "site": site, "quota": quota(&limits)
             });
+            // Nodes of earlier releases refuse the field.
+            if let Some(source) = source {
+                new["source"] = source.into();
+            }
             let made = api.json(Method::POST, "/v1/accounts", Some(new)).await?;
             say!("account {} added", text(&made["address"]));
         }
@@ -155,7 +159,10 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> Done {
                 ("of", "quota.messages_max"),
                 ("shard", "group"),
             ];
-            print_table(&columns, &[api.get(&account_path(&address)).await?]);
+            let account = api.get(&account_path(&address)).await?;
+            let link =
+                [("source", "source"), ("there", "source_state")].into_iter().filter(|_| !account["source"].is_null());
+            print_table(&columns.into_iter().chain(link).collect::<Vec<_>>(), std::slice::from_ref(&account));
         }
         Account::Suspend { address } => suspend(api, &address, true).await?,
         Account::Resume { address } => suspend(api, &address, false).await?,

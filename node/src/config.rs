@@ -247,7 +247,7 @@ pub(crate) struct Listener {
     /// The names of its certificates; empty: all.
     #[serde(default)]
     pub(crate) certificates: Vec<String>,
-    /// Whether it requests a TLS certificate from clients, for relay permissions (submission only).
+    /// Whether it requests a TLS certificate from clients, to recognise devices (submission) or Exchange (smtp).
     #[serde(default)]
     pub(crate) client_certificates: bool,
     /// Networks whose connections begin with a PROXY header (v1 or v2).
@@ -541,12 +541,13 @@ impl Config {
             );
         }
         if listener.client_certificates
-            && (listener.protocol != ListenerProtocol::Submission || listener.tls == Tls::None)
+            && (!matches!(listener.protocol, ListenerProtocol::Submission | ListenerProtocol::Smtp)
+                || listener.tls == Tls::None)
         {
             return wrong(
                 "client_certificates",
-                "only submission listeners with TLS support client certificates".to_owned(),
-                "remove it, or set it on the submission listener of your devices",
+                "only smtp and submission listeners with TLS support client certificates".to_owned(),
+                "remove it, or set it on the listener of your devices or of Exchange",
             );
         }
         let limits = [

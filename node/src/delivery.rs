@@ -141,7 +141,12 @@ impl Delivery {
         if self.enabled { self.parts(None, None).map(drop) } else { Ok(()) }
     }
 
-    fn parts(&self, store: Option<StoreClient>, tally: Option<Arc<Tally>>) -> anyhow::Result<(Dns, Router, Client)> {
+    /// The resolver, the routes and the SMTP client.
+    pub(crate) fn parts(
+        &self,
+        store: Option<StoreClient>,
+        tally: Option<Arc<Tally>>,
+    ) -> anyhow::Result<(Dns, Router, Client)> {
         let dns = Dns::new(&self.dns).context("delivery.dns")?;
         let roots = self.client.roots.as_deref();
         let client = Client::new(self.client.clone()).context("delivery.client")?;

@@ -50,6 +50,7 @@ mod sending;
 mod sendmail;
 mod shipped;
 mod shutdown;
+mod source;
 mod startup;
 mod status;
 mod store_node;
@@ -182,6 +183,7 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Forward { action, target } => forward::forward(&AdminApi::of_node(&target.config)?, action).await,
         Command::SendAs { action, target } => sending::send_as(&AdminApi::of_node(&target.config)?, action).await,
         Command::Relay { action, target } => sending::relay(&AdminApi::of_node(&target.config)?, action).await,
+        Command::Source { action, target } => source::command::run(&AdminApi::of_node(&target.config)?, action).await,
         Command::Password { action, target } => commands::password(&AdminApi::of_node(&target.config)?, action).await,
         Command::Mailbox { action, target } => commands::mailbox(&AdminApi::of_node(&target.config)?, action).await,
         Command::Policy { action, target } => commands::policy(&AdminApi::of_node(&target.config)?, action).await,

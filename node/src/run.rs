@@ -14,6 +14,7 @@ use securanet_gateway::{
     listener::{self, ConnectionLimit, Listener, ListenerSettings},
     login::{Authenticator, LoginSettings, password::Password},
     model::DomainName,
+    source::Sources,
     tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
 };
 use securanet_imap::{Imap, ImapSettings};
@@ -33,6 +34,7 @@ use crate::{
     replace::{Readers, replace},
     report, self_signed,
     shutdown::{Running, StopSignals},
+    source,
     startup::{ProbedProcess, Startup},
     survey, telemetry, transit,
 };
@@ -95,8 +97,9 @@ async fn start(
     let mut tasks = JoinSet::new();
     let backend = Backend::open(&config, startup, &shutdown, &mut tasks).await?;
     let client = backend.client();
+    let sources = source::start::sources(&config, &client, &shutdown, &mut tasks);
     if config.is_gateway() {
-        bound.extend(listeners(&config, &client, &shutdown, &mut tasks).await?);
+        bound.extend(listeners(&config, (&client, &sources), &shutdown, &mut tasks).await?);
         if config.delivery.enabled {
             let outbound = config.delivery.worker(&config.hostname, client.clone(), backend.homes())?;
             tasks.spawn(outbound.run(shutdown.clone()));
@@ -104,7 +107,7 @@ async fn start(
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
     let node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
-    let admin = admin(&config, client, node.clone(), &shutdown, &mut tasks).await?;
+    let admin = admin(&config, (client, sources), node.clone(), &shutdown, &mut tasks).await?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
@@ -117,6 +120,7 @@ fn describe_metrics() {
     securanet_delivery::metric::describe();
     securanet_gateway::metric::describe();
     securanet_imap::metric::describe();
+    securanet_ldap::metric::describe();
     securanet_pop3::describe();
     securanet_raft::metric::describe();
     securanet_smtp::metric::describe();
@@ -189,7 +193,7 @@ fn listener_settings(listener: &config::Listener) -> ListenerSettings {
 
 async fn listeners(
     config: &Config,
-    client: &StoreClient,
+    (client, sources): (&StoreClient, &Sources),
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Vec<(String, SocketAddr)>> {
@@ -198,11 +202,13 @@ async fn listeners(
         message_size_bytes_max: config.store.message_size_bytes_max,
         ..SmtpSettings::new(config.hostname.clone())
     };
-    let authenticator = Authenticator::new(client.clone(), LoginSettings::default())?;
-    let mx: Arc<dyn Protocol> = Arc::new(Smtp::new(client.clone(), smtp(Service::Exchange)));
-    let lmtp: Arc<dyn Protocol> = Arc::new(Smtp::new(client.clone(), smtp(Service::Lmtp)));
+    let authenticator = Authenticator::with_sources(client.clone(), LoginSettings::default(), Some(sources.clone()))?;
+    let mx: Arc<dyn Protocol> =
+        Arc::new(Smtp::new(client.clone(), smtp(Service::Exchange)).with_sources(sources.clone()));
+    let lmtp: Arc<dyn Protocol> =
+        Arc::new(Smtp::new(client.clone(), smtp(Service::Lmtp)).with_sources(sources.clone()));
     let submission = Smtp::submission(client.clone(), authenticator.clone(), smtp(Service::Submission));
-    let submission = Arc::new(submission);
+    let submission = Arc::new(submission.with_sources(sources.clone()));
     if let Some(path) = &config.sendmail_socket {
         let (client, hostname, shutdown) = (client.clone(), config.hostname.clone(), shutdown.clone());
         let local = LocalSubmission { smtp: submission.clone(), client, hostname, shutdown };
@@ -251,7 +257,7 @@ fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
 
 async fn admin(
     config: &Config,
-    client: StoreClient,
+    (client, sources): (StoreClient, Sources),
     node: Arc<dyn Node>,
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,
@@ -262,7 +268,8 @@ async fn admin(
         .with_context(|| format!("cannot listen on admin.address {}: choose another one", config.admin.address))?;
     let address = socket.local_addr()?;
     let names = config.admin.hosts.iter().chain([&config.hostname]).map(DomainName::as_str);
-    let router = securanet_admin::router_for(client, node, token, Hosts::new(names, address.ip()));
+    let router =
+        securanet_admin::router_with_sources(client, node, token, Hosts::new(names, address.ip()), Some(sources));
     let shutdown = shutdown.clone();
     tasks.spawn(async move {
         if let Err(error) = securanet_admin::serve(socket, router, shutdown).await {

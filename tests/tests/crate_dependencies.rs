@@ -20,6 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-pop3", &["securanet-gateway"]),
     ("securanet-delivery", &["securanet-gateway"]),
     ("securanet-admin", &["securanet-gateway"]),
+    ("securanet-ldap", &["securanet-gateway"]),
     ("securanet-tests", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob", "securanet-raft"]),
 ];
 

@@ -14,6 +14,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("securanet_imap", "gateway/imap"),
     ("securanet_pop3", "gateway/pop3"),
     ("securanet_delivery", "gateway/delivery"),
+    ("securanet_ldap", "gateway/ldap"),
     ("securanet_gateway", "gateway/core"),
     ("securanet_text", "storage/text"),
     ("securanet_blob", "storage/blob"),
@@ -69,6 +70,7 @@ fn every_fuzz_function_has_a_target_and_a_seeded_test() {
 #[test]
 fn fuzz_targets_are_listed_in_manifest_and_readme() {
     let manifest = fs::read_to_string(format!("{ROOT}/tests/fuzz/Cargo.toml")).unwrap();
+    manifest.parse::<toml::Table>().unwrap();
     let readme = fs::read_to_string(format!("{ROOT}/tests/fuzz/README.md")).unwrap();
     let mut files = Vec::new();
     sources(&Path::new(ROOT).join("tests/fuzz/targets"), &mut files);

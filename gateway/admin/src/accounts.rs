@@ -9,11 +9,12 @@ use securanet_gateway::{
     client::AccountLocation,
     model::{
         Address, DomainName,
-        account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountRefusal, AccountReply},
+        account::{AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply},
         directory::{
             Account, AccountStatus, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal,
             DirectoryReply, Quota, Verifiers,
         },
+        source::UserState,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,7 @@ use crate::{
     input::{PathParams, QueryParams},
     listing::{self, Kind},
     names, passwords,
+    sources::links,
 };
 
 /// An account.
@@ -49,6 +51,12 @@ pub(crate) struct AccountView {
     used_bytes: Option<u64>,
     /// Messages stored; only when a single account is shown.
     used_messages: Option<u64>,
+    /// Source that it is linked to; only when a single account is shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<String>,
+    /// State of its user there, likewise: `enabled`, `disabled`, `shared` or `missing`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source_state: Option<&'static str>,
 }
 
 impl From<Account> for AccountView {
@@ -66,6 +74,8 @@ impl From<Account> for AccountView {
             created_unix_millis: account.created.get(),
             used_bytes: None,
             used_messages: None,
+            source: None,
+            source_state: None,
         }
     }
 }
@@ -81,6 +91,8 @@ pub(crate) struct NewAccount {
     display_name: String,
     /// Password; without one, the account cannot log in.
     password: Option<String>,
+    /// Source that checks its password instead; a user there must have the address.
+    source: Option<String>,
     /// Home site; any site if absent.
     site: Option<String>,
     /// Quota.
@@ -126,7 +138,7 @@ async fn find_exactly(api: &Api, address: Address) -> Result<Account, ApiError> 
 
 /// Location of an account: group, id and epoch.
 pub(crate) fn location(account: &Account) -> AccountLocation {
-    AccountLocation { group: account.group, account: AccountRef { id: account.id, epoch: account.epoch } }
+    AccountLocation::of(account)
 }
 
 /// Sends a command to the account's shard; returns refusals as errors.
@@ -168,9 +180,17 @@ pub(crate) async fn list(
     responses((status = 201, body = AccountView), (status = 409, body = Problem), (status = 422, body = Problem)))]
 pub(crate) async fn create(
     State(api): State<Api>,
-    input::Json(new): input::Json<NewAccount>,
+    input::Json(mut new): input::Json<NewAccount>,
 ) -> Result<(StatusCode, Json<AccountView>), ApiError> {
     let address = api.names.new_address(&api.client, &new.address, None).await?;
+    let user = match (&new.source, &new.password) {
+        (Some(_), Some(_)) => return Err(ApiError::unprocessable("an account has a source or a password, not both")),
+        (Some(source), None) => Some(links::find_user(&api, source, &address.to_string()).await?),
+        (None, _) => None,
+    };
+    if let Some((_, user)) = user.as_ref().filter(|_| new.display_name.is_empty()) {
+        new.display_name.clone_from(&user.display_name);
+    }
     let quota = Quota::from(new.quota);
     let password = match new.password {
         Some(password) => Some(passwords::verifiers(&api, address.domain(), password).await?),
@@ -192,6 +212,13 @@ pub(crate) async fn create(
         DirectoryReply::Refused(refusal) => return Err(refusal.into()),
         other => return Err(ApiError::unexpected_reply(other)),
     };
+    if let Some(user) = user
+        && let Err(refusal) = links::link(&api, &account, user).await
+    {
+        // It has no mailboxes yet.
+        change(&api, DirectoryCommand::DeleteAccount { account: account.id }).await?;
+        return Err(refusal);
+    }
     let provision = AccountCommand::Provision { tenant: account.tenant, domain: account.domain, quota };
     command(&api, &account, provision).await?;
     Ok((StatusCode::CREATED, Json(account.into())))
@@ -231,7 +258,15 @@ pub(crate) async fn show(
     let AccountAnswer::Quota(usage) = query_account(&api, &account, AccountQuery::Quota).await? else {
         return Err(ApiError::unexpected_reply("quota"));
     };
+    let link = links::of(&api, &account).await?;
     let mut view = AccountView::from(account);
+    view.source = link.as_ref().map(|link| link.source.to_string());
+    view.source_state = link.map(|link| match link.state {
+        UserState::Enabled => "enabled",
+        UserState::Disabled => "disabled",
+        UserState::Shared => "shared",
+        UserState::Missing => "missing",
+    });
     (view.used_bytes, view.used_messages) = (Some(usage.bytes), Some(usage.messages));
     Ok(Json(view))
 }
@@ -267,19 +302,8 @@ pub(crate) async fn remove(
     PathParams(address): PathParams<String>,
 ) -> Result<StatusCode, ApiError> {
     let account = find_exactly(&api, Address::parse(&address)?).await?;
-    let suspend = DirectoryCommand::UpdateAccount {
-        account: account.id,
-        display_name: None,
-        status: Some(AccountStatus::Suspended),
-        quota: None,
-    };
-    change(&api, suspend).await?;
-    match api.client.remove_account(location(&account)).await? {
-        // An earlier, interrupted request has completed this step.
-        AccountReply::Refused(AccountRefusal::NoAccount) => {}
-        AccountReply::Refused(refusal) => return Err(refusal.into()),
-        _ => {}
+    match api.client.delete_account(&account).await? {
+        AccountReply::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(StatusCode::NO_CONTENT),
     }
-    change(&api, DirectoryCommand::DeleteAccount { account: account.id }).await?;
-    Ok(StatusCode::NO_CONTENT)
 }

@@ -11,7 +11,7 @@ use utoipa::{
 
 use crate::{
     accounts, aliases, deliveries, dkim, domains, enrolment, explain, forwardings, grants, held, lists, mailboxes,
-    messages, node, nodes, passwords, policies, probes, queue, relays, scrub, tls_reports,
+    messages, node, nodes, passwords, policies, probes, queue, relays, scrub, sources, tls_reports,
 };
 
 #[derive(OpenApi)]
@@ -61,6 +61,16 @@ use crate::{
         nodes::add_token,
         enrolment::list,
         enrolment::revoke,
+        sources::list,
+        sources::show,
+        sources::create,
+        sources::update,
+        sources::remove,
+        sources::operations::test,
+        sources::operations::dry_run,
+        sources::operations::sync,
+        sources::links::set,
+        sources::links::remove,
         relays::list,
         relays::put,
         relays::remove,

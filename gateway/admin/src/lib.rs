@@ -47,6 +47,7 @@ mod relays;
 mod reroute;
 mod scrub;
 mod serve;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod tls_reports;
@@ -60,7 +61,7 @@ use axum::{
     middleware,
     routing::{delete, get, patch, post, put},
 };
-use securanet_gateway::client::StoreClient;
+use securanet_gateway::{client::StoreClient, source::Sources};
 
 pub use error::{ApiError, Problem};
 pub use guard::Peer;
@@ -89,6 +90,7 @@ pub(crate) struct Api {
     pub(crate) scrubs: Arc<scrub::Scrubs>,
     pub(crate) names: Arc<names::UnnormalisedNames>,
     pub(crate) hosts: Arc<Hosts>,
+    pub(crate) sources: Option<Sources>,
 }
 
 /// Builds the router; only loopback host names are allowed.
@@ -98,7 +100,19 @@ pub fn router(client: StoreClient, node: Arc<dyn Node>, token: Token) -> Router 
 
 /// Builds the router; loopback host names and `hosts` are allowed.
 pub fn router_for(client: StoreClient, node: Arc<dyn Node>, token: Token, hosts: Hosts) -> Router {
+    router_with_sources(client, node, token, hosts, None)
+}
+
+/// Like [`router_for`]; without `sources`, sources cannot be added or tested.
+pub fn router_with_sources(
+    client: StoreClient,
+    node: Arc<dyn Node>,
+    token: Token,
+    hosts: Hosts,
+    sources: Option<Sources>,
+) -> Router {
     let api = Api {
+        sources,
         client,
         node,
         token: Arc::new(token),
@@ -106,11 +120,12 @@ pub fn router_for(client: StoreClient, node: Arc<dyn Node>, token: Token, hosts:
         names: Arc::default(),
         hosts: Arc::new(hosts),
     };
-    // Messages and scrubs have no overall timeout; each of their steps has its own. An import is streamed, so the limit
+    // Messages, scrubs and sources have no overall timeout; each of their steps has its own. An import is streamed, so the limit
     // of the store is the only one that it needs.
     let untimed = Router::new()
         .route("/accounts/{address}/messages", get(messages::list).post(messages::import))
         .route("/accounts/{address}/messages/{uid}", get(messages::export).patch(messages::update))
+        .merge(source_routes())
         .route("/scrub", get(scrub::show).post(scrub::start))
         .route("/queue", get(queue::list).post(queue::operate).layer(DefaultBodyLimit::max(QUEUE_BODY_BYTES_MAX)));
     let v1 = domain_routes()
@@ -166,6 +181,18 @@ fn domain_routes() -> Router<Api> {
         .route("/policies", get(policies::list))
         .route("/policies/explain", get(explain::show))
         .route("/policies/{key}", get(policies::show).put(policies::set))
+}
+
+fn source_routes() -> Router<Api> {
+    Router::new()
+        .route("/sources", get(sources::list))
+        .route(
+            "/sources/{name}",
+            get(sources::show).post(sources::create).patch(sources::update).delete(sources::remove),
+        )
+        .route("/sources/{name}/test", post(sources::operations::test))
+        .route("/sources/{name}/sync", get(sources::operations::dry_run).post(sources::operations::sync))
+        .route("/accounts/{address}/link", put(sources::links::set).delete(sources::links::remove))
 }
 
 fn account_routes() -> Router<Api> {

@@ -8,7 +8,7 @@ use securanet_gateway::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Problem};
+use crate::{Api, ApiError, Problem, sources};
 
 /// Interface to the node that serves the API.
 pub trait Node: Send + Sync + 'static {
@@ -204,7 +204,12 @@ pub struct Finding {
 /// Shows the status of the node.
 #[utoipa::path(get, path = "/v1/status", responses((status = 200, body = NodeStatus), (status = 500, body = Problem)))]
 pub(crate) async fn status(State(api): State<Api>) -> Result<Json<NodeStatus>, ApiError> {
-    api.node.status().await.map(Json).map_err(ApiError::internal)
+    let of_sources =
+        async { if api.sources.is_some() { sources::problems::all(&api.client).await } else { Vec::new() } };
+    let (status, of_sources) = tokio::join!(api.node.status(), of_sources);
+    let mut status = status.map_err(ApiError::internal)?;
+    status.problems.extend(of_sources);
+    Ok(Json(status))
 }
 
 /// Liveness: 200 while the process runs.

@@ -1,6 +1,7 @@
 //! Policies: the catalogue with all values, the effective value for a scope, and changes.
 
 use axum::{Json, extract::State, http::StatusCode};
+use securanet_gateway::model::source::VERIFY_RECIPIENTS;
 use securanet_gateway::model::{
     DomainName,
     directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
@@ -151,6 +152,9 @@ pub(crate) async fn set(
     input::Json(new): input::Json<NewValue>,
 ) -> Result<StatusCode, ApiError> {
     let scope = scope(&api, new.domain.as_deref(), new.account.as_deref()).await?;
+    if key == VERIFY_RECIPIENTS && new.value.as_deref() == Some("true") {
+        crate::sources::operations::check_verification(&api, new.domain.as_deref()).await?;
+    }
     change(&api, DirectoryCommand::SetPolicy { key, scope, value: new.value }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -224,6 +224,7 @@ fn origin_text(origin: &Origin) -> String {
         Origin::Forward(address) => format!("forward {address}"),
         Origin::Local => "mail for mailboxes here".to_owned(),
         Origin::TlsReport => "TLS report".to_owned(),
+        Origin::Elsewhere => "mail for mailboxes on Exchange".to_owned(),
     }
 }
 

@@ -3,11 +3,12 @@
 //! Address literals are refused: if the node's settings forbid the host, all rerouted mail would bounce at once. A
 //! route can name such a host and permits it explicitly.
 
-use securanet_gateway::model::{DomainName, outbound::Action};
+use securanet_gateway::model::{
+    DomainName,
+    outbound::{Action, ROUTE_PREFIX},
+};
 
 use crate::ApiError;
-
-const ROUTE_PREFIX: &str = "route:";
 
 /// Parses a destination into the form that the queue uses: a canonical domain name, or `route:NAME` with the name as it
 /// is in the node files. `routes` are those of this node, if it delivers mail: mail for a missing route would never be

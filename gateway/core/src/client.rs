@@ -7,7 +7,7 @@ use securanet_model::{
     Answer, Command, Execute, Freshness, GroupId, Query, Reply, RequestId, StoreError,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
     delivery::{QueueAnswer, QueueCommand, QueueQuery, QueueReply},
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
+    directory::{Account, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     limits,
 };
 
@@ -35,6 +35,14 @@ pub struct AccountLocation {
     pub group: GroupId,
     /// Its id and epoch.
     pub account: AccountRef,
+}
+
+impl AccountLocation {
+    /// The location of an account of the directory.
+    #[must_use]
+    pub const fn of(account: &Account) -> Self {
+        Self { group: account.group, account: AccountRef { id: account.id, epoch: account.epoch } }
+    }
 }
 
 impl StoreClient {

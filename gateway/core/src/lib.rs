@@ -30,6 +30,7 @@ pub mod remote;
 mod session_index;
 pub mod setting;
 pub mod signing;
+pub mod source;
 pub mod srs;
 pub mod steps;
 pub mod store;

@@ -8,6 +8,7 @@
 //! - `credential_cache`: caches verified credentials for ten minutes, as keyed hashes;
 //! - `throttle`: delays after failed logins;
 //! - [`encoding`], `plain`, `scram`: the SASL mechanisms;
+//! - `at_source`, `linked`, `lockout`: accounts whose password is checked by Active Directory or an LDAP server;
 //! - `sessions`: open sessions, which end when their account changes.
 //!
 //! **An unknown user and a wrong password are indistinguishable.** Both take two directory queries (at the nearest
@@ -19,11 +20,15 @@
 //!
 //! The error for a suspended account is returned only after the correct password.
 
+mod at_source;
 mod authenticator;
 mod credential_cache;
 pub mod encoding;
 mod exchange;
 mod hasher;
+mod linked;
+mod lockout;
+mod login_name;
 pub mod password;
 pub(crate) mod plain;
 pub(crate) mod scram;
@@ -98,7 +103,8 @@ impl LoginError {
             Self::TooManySessions => "too_many_sessions",
             Self::Malformed(_) => "malformed",
             Self::Cancelled => "authentication aborted by client",
-            Self::Store(_) => "unavailable",
+            Self::PasswordExpired => "password_expired",
+            Self::Store(_) | Self::SourceUnavailable => "unavailable",
         }
     }
 }
@@ -144,6 +150,12 @@ pub enum LoginError {
     /// The password was correct, but the account is suspended (also SMTP 535 5.7.8, with another text).
     #[error("authentication failed: account suspended")]
     Disabled,
+    /// The password was correct, but the source says that it must be changed (RFC 5530 EXPIRED, SMTP 535 5.7.8).
+    #[error("authentication failed: password expired, change it in Windows")]
+    PasswordExpired,
+    /// The source does not respond, and no cached verifier matches (temporary; SMTP 454 4.7.0).
+    #[error("temporary authentication failure, try again later")]
+    SourceUnavailable,
     /// Neither TLS nor a trusted network (RFC 5530 PRIVACYREQUIRED, SMTP 538 5.7.11).
     #[error("encryption required for authentication")]
     PrivacyRequired,
@@ -209,9 +221,7 @@ async fn ask(client: &StoreClient, query: DirectoryQuery) -> Result<DirectoryAns
     in_time(client.query_directory(query)).await
 }
 
-async fn in_time(
-    query: impl Future<Output = Result<DirectoryAnswer, StoreError>>,
-) -> Result<DirectoryAnswer, StoreError> {
+async fn in_time<T>(query: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
     tokio::time::timeout(DIRECTORY_TIMEOUT, query)
         .await
         .unwrap_or_else(|_| Err(StoreError::Unavailable("the directory does not respond".to_owned())))

@@ -9,12 +9,13 @@
 //! | `securanet_tls_handshakes_total` | counter: version | successful handshakes, `TLSv1.2` or `TLSv1.3` |
 //! | `securanet_tls_certificate_expiry_seconds` | gauge: listener, certificate (its file) | notAfter, Unix time |
 //! | `securanet_tls_reloads_total` | counter: listener, outcome | certificate reloads, `done` or `failed` |
-//! | `securanet_logins_total` | counter: mechanism, outcome | attempts: `done`, `refused`, `disabled`, `too_many_attempts`, `too_many_sessions`, `malformed`, `unavailable` |
+//! | `securanet_logins_total` | counter: mechanism, outcome | attempts: `done`, `refused`, `disabled`, `password_expired`, `too_many_attempts`, `too_many_sessions`, `malformed`, `unavailable` |
 //! | `securanet_login_hashes_total` | counter | argon2id computations |
 //! | `securanet_login_hash_seconds` | histogram | one computation, waiting for a core excluded |
 //! | `securanet_login_remembered_total` | counter | logins answered from the cache of verified credentials |
 //! | `securanet_login_delay_seconds` | histogram | delay imposed on an attempt |
 //! | `securanet_logins_ended_total` | counter: reason | accounts whose open sessions were closed: `credentials`, `suspended`, `deleted`, `moved`, `policy` |
+//! | `securanet_source_logins_total` | counter: outcome | passwords of linked accounts: `accepted` or `rejected` by the source, `repeated` (known to be wrong, not sent), `withheld` (not sent, to avoid a lockout), `cached` (accepted by the cached verifier) |
 //! | `securanet_message_lists_opened_total` | counter: outcome | opened mailboxes whose cached message list was `unchanged`, was `updated` with changes, or had to be `read` |
 //! | `securanet_message_lists_bytes` | gauge | memory of the cached message lists |
 //! | `securanet_senders_replaced_total` | counter | forwarded copies whose sender was replaced by the postmaster, because the SRS address would have been too long; counted at RCPT, and again if the mail was queued |
@@ -38,6 +39,7 @@ const LOGIN_HASH_SECONDS: &str = "securanet_login_hash_seconds";
 const LOGIN_REMEMBERED: &str = "securanet_login_remembered_total";
 const LOGIN_DELAY: &str = "securanet_login_delay_seconds";
 const LOGIN_ENDED: &str = "securanet_logins_ended_total";
+const SOURCE_LOGINS: &str = "securanet_source_logins_total";
 const LISTS_OPENED: &str = "securanet_message_lists_opened_total";
 const LISTS_BYTES: &str = "securanet_message_lists_bytes";
 const SENDERS_REPLACED: &str = "securanet_senders_replaced_total";
@@ -63,10 +65,15 @@ pub fn describe() {
         SENDERS_REPLACED,
         "forwarded copies whose sender was replaced by the postmaster, because the SRS address would have been too long"
     );
+    describe_counter!(SOURCE_LOGINS, "passwords of linked accounts, by outcome");
     describe_counter!(LISTS_OPENED, "opened mailboxes, by the state of their cached message list");
     describe_gauge!(LISTS_BYTES, Unit::Bytes, "memory of the cached message lists");
     describe_gauge!(STORE_REACHABLE, "whether this gateway is connected to the store");
     describe_counter!(STORE_MISSED, "failed requests to a store");
+}
+
+pub(crate) fn source_login(outcome: &'static str) {
+    counter!(SOURCE_LOGINS, "outcome" => outcome).increment(1);
 }
 
 pub(crate) fn message_list_opened(outcome: &'static str) {

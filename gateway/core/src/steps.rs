@@ -8,6 +8,7 @@
 use securanet_model::{
     MailboxId, MailboxName, StoreError,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply, MessageState, UidSet},
+    directory::{Account, AccountStatus, DirectoryCommand},
     limits::{self, MESSAGES_PER_REQUEST_MAX},
 };
 
@@ -132,6 +133,29 @@ impl StoreClient {
                 self.empty_mailbox(place, mailbox.id).await?;
             }
         }
+    }
+
+    /// Suspends an account, removes its mail and deletes it from the directory. Repeat it after an interruption.
+    ///
+    /// # Errors
+    /// [`StoreError`]; a refusal of the shard is a reply, not an error.
+    pub async fn delete_account(&self, account: &Account) -> Result<AccountReply, StoreError> {
+        let status = Some(AccountStatus::Suspended);
+        // The directory refuses only if the account is gone already.
+        self.directory(DirectoryCommand::UpdateAccount {
+            account: account.id,
+            display_name: None,
+            status,
+            quota: None,
+        })
+        .await?;
+        match self.remove_account(AccountLocation::of(account)).await? {
+            AccountReply::Refused(refusal) if refusal != AccountRefusal::NoAccount => {
+                return Ok(AccountReply::Refused(refusal));
+            }
+            _ => self.directory(DirectoryCommand::DeleteAccount { account: account.id }).await?,
+        };
+        Ok(AccountReply::Done)
     }
 
     async fn empty_mailbox(&self, place: AccountLocation, mailbox: MailboxId) -> Result<(), StoreError> {

@@ -15,4 +15,5 @@ pub mod route;
 pub mod settings;
 pub mod tls;
 pub mod tls_report;
+pub mod verify;
 pub mod worker;

@@ -81,6 +81,7 @@ impl From<&LoginError> for Reply {
         match error {
             LoginError::Refused => Self::err(Some(Code::Auth), "Authentication failed."),
             LoginError::Disabled => Self::err(Some(Code::Auth), "Account is suspended."),
+            LoginError::PasswordExpired => Self::err(Some(Code::Auth), "Password expired, change it in Windows."),
             LoginError::PrivacyRequired => {
                 Self::err(None, "Plaintext authentication disallowed on non-secure (SSL/TLS) connections.")
             }
@@ -93,7 +94,9 @@ impl From<&LoginError> for Reply {
             }
             LoginError::Malformed(what) => Self::err(None, what),
             LoginError::Cancelled => Self::err(None, "Authentication aborted by client."),
-            LoginError::Store(_) => Self::err(Some(Code::SysTemp), "Temporary authentication failure."),
+            LoginError::Store(_) | LoginError::SourceUnavailable => {
+                Self::err(Some(Code::SysTemp), "Temporary authentication failure.")
+            }
         }
     }
 }

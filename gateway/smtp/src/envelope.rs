@@ -193,7 +193,10 @@ impl Envelope {
         if !self.recipients.is_empty() && (accounts > limits::GROUP_MEMBERS_MAX || tenants.len() > TENANTS_MAX) {
             return Err(too_many());
         }
-        let key = |onward: &ForwardedRecipient| (onward.sender.to_string(), onward.by.canonical());
+        let key = |onward: &ForwardedRecipient| {
+            let by = if let Origin::Forward(by) = onward.origin() { by.canonical() } else { String::new() };
+            (onward.sender.to_string(), by)
+        };
         let new = accepted.onward().iter().map(key).filter(|message| !self.messages.contains(message));
         let new: HashSet<_> = new.collect();
         if !self.recipients.is_empty() && self.messages.len() + new.len() > limits::ACCEPTED_OUTBOUND_MAX {

@@ -203,6 +203,15 @@ fn reference(wire: &[u8], setting: BareNewline, dotted: bool) -> Reading {
     Reading { content, fault, used, is_end_doubtful: body.ends_with(b"\r\r\n") }
 }
 
+/// The filter for Exchange's header fields: its result does not depend on the pieces, and has none of these fields left.
+pub fn fuzz_exchange_fields(data: &[u8]) {
+    use crate::exchange_fields::filtered;
+    let whole = filtered(data, data.len().max(1));
+    assert_eq!(whole, filtered(data, 1), "the result does not depend on how the input is split");
+    let header = whole.split_inclusive(|byte| *byte == b'\n').take_while(|line| *line != b"\r\n");
+    assert!(!header.map(<[u8]>::to_ascii_lowercase).any(|line| line.starts_with(b"x-ms-exchange-forest-")));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

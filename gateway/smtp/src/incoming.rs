@@ -15,6 +15,7 @@ use securanet_gateway::{
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{
+    exchange_fields::ExchangeFields,
     grammar::{ContentScanner, Reply},
     store_error,
     submission::completion::{Completed, Completion},
@@ -39,6 +40,8 @@ pub(crate) struct IncomingMessage {
     /// Completes the header of a submitted message. `Some` until the header is complete; nothing is written before
     /// that.
     completion: Option<Completion>,
+    /// Removes fields that only Exchange may set. `Some` until the header is complete.
+    exchange_fields: Option<ExchangeFields>,
     eight_bit: bool,
     eight_bit_header: bool,
     is_redirected: bool,
@@ -67,6 +70,8 @@ pub(crate) struct IncomingOptions<'a> {
     pub(crate) id: String,
     /// Completes the header of a submitted message.
     pub(crate) completion: Option<Completion>,
+    /// Removes fields that only Exchange may set.
+    pub(crate) exchange_fields: Option<ExchangeFields>,
 }
 
 /// A completely received message.
@@ -83,14 +88,25 @@ pub(crate) struct ReceivedMessage {
 impl IncomingMessage {
     /// Opens a sink for each tenant. If the store refuses one, the message starts out refused.
     pub(crate) async fn open(store: &StoreClient, options: IncomingOptions<'_>) -> Self {
-        let IncomingOptions { origin, tenants, trace, size_bytes, bytes_max, scanner, deadline, id, completion } =
-            options;
+        let IncomingOptions {
+            origin,
+            tenants,
+            trace,
+            size_bytes,
+            bytes_max,
+            scanner,
+            deadline,
+            id,
+            completion,
+            exchange_fields,
+        } = options;
         let mut incoming = Self {
             sinks: Vec::with_capacity(tenants.len()),
             refused: None,
             size_bytes: 0,
             bytes_max,
             completion,
+            exchange_fields,
             eight_bit: false,
             eight_bit_header: false,
             is_redirected: false,
@@ -164,6 +180,13 @@ impl IncomingMessage {
     }
 
     async fn put(&mut self, bytes: &[u8]) {
+        let Some(fields) = &mut self.exchange_fields else { return self.put_unfiltered(bytes).await };
+        let filtered = fields.filter(bytes);
+        self.exchange_fields.take_if(|fields| fields.is_in_body());
+        self.put_unfiltered(&filtered).await;
+    }
+
+    async fn put_unfiltered(&mut self, bytes: &[u8]) {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         for (_, sink) in &mut self.sinks {
             if let Err(error) = timeout_at(deadline, sink.write(bytes)).await.unwrap_or(Err(StoreError::Busy)) {
@@ -183,6 +206,9 @@ impl IncomingMessage {
                 Ok(completed) => self.put_header(completed).await,
                 Err(reply) => self.refuse(reply),
             }
+        }
+        if let Some(fields) = self.exchange_fields.take() {
+            self.put_unfiltered(&fields.finish()).await;
         }
         match self.refused {
             None => Ok(ReceivedMessage {

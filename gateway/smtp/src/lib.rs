@@ -9,10 +9,12 @@
 //! Guarantees: message data ends at CRLF.CRLF only; after a refusal no byte of data is read as a command; nothing is
 //! stored of a message that got a temporary failure; every wait has a deadline and every buffer a limit.
 
+mod coexistence;
 mod commit;
 mod directory_cache;
 mod domain_usage;
 mod envelope;
+mod exchange_fields;
 mod fallback_queue;
 pub mod fuzz;
 pub mod grammar;

@@ -15,6 +15,7 @@
 //!
 //! The rules for role addresses, quotas and forwarding are those of [`securanet_gateway::local_delivery`]. `postmaster`
 //! is also accepted without a domain. A bounce to an SRS address goes back to the original sender.
+//! [`crate::coexistence`] has the replies for addresses that a source manages.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,6 +42,7 @@ use securanet_gateway::{
 use tokio::sync::OnceCell;
 
 use crate::{
+    coexistence::{Client, Coexistence},
     directory_cache::DirectoryCache,
     domain_usage::{self, DomainUsages},
     envelope::Accepted,
@@ -62,6 +64,8 @@ pub(crate) struct Recipients {
     cache: DirectoryCache,
     domain_usage: DomainUsages,
     cluster: OnceCell<ClusterInfo>,
+    /// `None` if this process does not use sources.
+    pub(crate) exchange: Option<Coexistence>,
 }
 
 /// Cluster properties that never change.
@@ -73,7 +77,7 @@ struct ClusterInfo {
 impl Recipients {
     pub(crate) fn new(store: StoreClient) -> Self {
         let cache = DirectoryCache::new(store.store().watch(Topic::Directory));
-        Self { domain_usage: DomainUsages::new(store.clone()), cache, store, cluster: OnceCell::new() }
+        Self { domain_usage: DomainUsages::new(store.clone()), cache, store, cluster: OnceCell::new(), exchange: None }
     }
 
     /// Starts tracking the usage of domains.
@@ -95,8 +99,9 @@ impl Recipients {
         rcpt: &RcptTo,
         mail: &MailFrom,
         submitter: Option<&Submitter>,
+        is_from_exchange: bool,
     ) -> Result<Accepted, Reply> {
-        let decision = self.resolve_recipient(&rcpt.recipient, mail, submitter);
+        let decision = self.resolve_recipient(&rcpt.recipient, mail, submitter, is_from_exchange);
         match tokio::time::timeout(TIMEOUT, decision).await {
             Ok(Ok(decision)) => decision,
             Ok(Err(error)) => {
@@ -126,6 +131,7 @@ impl Recipients {
         recipient: &ForwardPath,
         mail: &MailFrom,
         submitter: Option<&Submitter>,
+        is_from_exchange: bool,
     ) -> Result<Result<Accepted, Reply>, StoreError> {
         let address = match recipient {
             ForwardPath::Address(address) => address,
@@ -138,6 +144,11 @@ impl Recipients {
             return self.srs_recipient(address, domain.tenant, mail).await;
         }
         let resolution = self.resolve(address, submitter.is_some()).await?;
+        if let (Some(exchange), Resolution::Local(_)) = (&self.exchange, resolution.as_ref())
+            && let Some(refusal) = exchange.refusal(address, Client::new(mail, submitter, is_from_exchange)).await?
+        {
+            return Ok(Err(refusal));
+        }
         match resolution.as_ref() {
             Resolution::Foreign => Ok(remote_recipient(address, submitter)),
             resolution => self.local_recipient(address, resolution, mail, submitter.is_some()).await,
@@ -219,7 +230,11 @@ impl Recipients {
             None => false,
         };
         let (srs, now) = (&self.cluster().await?.srs, clock::now());
-        Ok(onward.into_iter().map(|target| ForwardedRecipient::new(target, sender, is_local, srs, now)).collect())
+        let routes = match &self.exchange {
+            Some(exchange) if exchange.exists().await? => self.store.exchange_routes(&onward).await?,
+            _ => vec![None; onward.len()],
+        };
+        Ok(ForwardedRecipient::all((onward, routes), sender, is_local, srs, now))
     }
 
     /// Resolves an SRS address to the original sender.
@@ -249,6 +264,7 @@ impl Recipients {
             tenant,
             group,
             through_list: false,
+            route: None,
         };
         Ok(Ok(Accepted::Local { accounts: Vec::new(), onward: vec![back], role: true }))
     }

@@ -6,10 +6,12 @@ use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
     login::Authenticator,
+    source::Sources,
     store::BoxFuture,
 };
 
 use crate::{
+    coexistence::Coexistence,
     member_limit::MemberLimit,
     recipients::Recipients,
     session::conversation::Conversation,
@@ -44,6 +46,13 @@ impl Smtp {
         let settings = SmtpSettings { service: Service::Submission, ..settings };
         let submission = Some(Submission::new(store.clone(), authenticator));
         Self { submission, ..Self::new(store, settings) }
+    }
+
+    /// Applies the rules for lists and addresses that sources manage, and for mail from and to Exchange.
+    #[must_use]
+    pub fn with_sources(mut self, sources: Sources) -> Self {
+        self.recipients.exchange = Some(Coexistence::new(self.store.clone(), sources));
+        self
     }
 
     /// Serves a user of this machine, who submits without logging in. The connection must not come from the network.

@@ -17,6 +17,9 @@ pub(crate) enum Account {
         /// Create the account without a password.
         #[arg(long)]
         no_password: bool,
+        /// Check its password at this source, where a user has its address.
+        #[arg(long, conflicts_with = "no_password")]
+        source: Option<String>,
         /// Home site of the account: its mail is stored by a Raft group whose leader is there. Default: any site.
         #[arg(long)]
         site: Option<String>,

@@ -22,6 +22,7 @@ mod queue;
 mod quota;
 mod relay;
 mod send_as;
+mod source;
 #[cfg(test)]
 mod tests;
 mod tls_report;
@@ -52,6 +53,7 @@ pub(crate) use self::{
     quota::QuotaArgs,
     relay::Relay,
     send_as::SendAs,
+    source::{Source, SourceSettings},
     tls_report::TlsReport,
     transfer::{Export, ImapServer, ImapTls, Import},
 };
@@ -205,6 +207,15 @@ pub(crate) enum Command {
         /// Action on relay permissions.
         #[command(subcommand)]
         action: Relay,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Manage sources: Active Directory and LDAP servers that check passwords and provide accounts.
+    Source {
+        /// Action on sources.
+        #[command(subcommand)]
+        action: Source,
         /// The node that gets the request.
         #[command(flatten)]
         target: Target,

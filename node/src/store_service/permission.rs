@@ -78,6 +78,8 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         | C::SetDkimState { .. }
         | C::DeleteDkimKey { .. }
         | C::SendTlsReports { .. } => Senders::Nodes,
+        // The admin API, logins and synchronisation of a gateway.
+        C::Source(_) => Senders::Nodes,
         // Results of outbound delivery.
         C::PutStsPolicy(_) | C::CountTls(_) | C::TakeTlsReport { .. } | C::SettleTlsReport { .. } => Senders::Nodes,
         C::UpdateNode(facts) if facts.store => Senders::Stores,
@@ -135,6 +137,7 @@ const fn senders_of_directory_query(query: &DirectoryQuery) -> Senders<'_> {
         | Q::Forwarding(_)
         | Q::Forwardings(_)
         | Q::Nodes
+        | Q::Source(_)
         | Q::Lifecycle => Senders::Nodes,
         Q::JoinTokens | Q::EnrolmentSecrets => Senders::Stores,
         Q::Authority => Senders::NoNode,

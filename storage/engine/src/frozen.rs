@@ -6,6 +6,7 @@
 
 mod nodes;
 mod outbound;
+mod source;
 mod sts;
 mod tls_reports;
 

@@ -100,6 +100,8 @@ pub enum Table {
     Authority = 0x2b,
     /// 0: short-lived gateways and stopped stores. 1 and a digest: an enrolment secret.
     Lifecycle = 0x2c,
+    /// `kind u8 | fields`: sources, links and synchronised entries; the kinds are in `directory/source/rows.rs`.
+    Source = 0x2d,
 
     // ---- Queue and fan-in: queue/, fanin.rs.
     /// No field: the next item's number and the depths.

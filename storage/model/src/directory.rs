@@ -10,6 +10,7 @@ use crate::{
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
     policy::{PolicyError, Scope},
     sending::{Grant, RelayGrant, SenderPermission},
+    source::{SourceAnswer, SourceCommand, SourceQuery},
     sts::StsPolicyRow,
     tls_report::{TlsCounts, TlsReport},
 };
@@ -396,6 +397,8 @@ pub enum DirectoryCommand {
     },
     /// Changes enrolment secrets, short-lived gateways or stop permits.
     Lifecycle(LifecycleCommand),
+    /// Changes sources, links or synchronised entries.
+    Source(SourceCommand),
 }
 
 impl From<LifecycleCommand> for DirectoryCommand {
@@ -574,6 +577,8 @@ pub enum DirectoryQuery {
     Lifecycle,
     /// The enrolment secrets, including revoked ones.
     EnrolmentSecrets,
+    /// Sources, links and synchronised entries.
+    Source(SourceQuery),
 }
 
 /// A local account that an address resolves to.
@@ -597,12 +602,13 @@ pub struct LocalRecipient {
     pub list_owner: Option<Address>,
 }
 
-/// An external address to which mail for a local address is forwarded.
+/// An external address, or one on Exchange, to which mail for a local address is forwarded.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ForwardingTarget {
     /// The external address.
     pub address: Address,
-    /// The forwarding address: the account's main address, the alias or the list.
+    /// The forwarding address: the account's main address, the alias or the list. It equals `address` if the recipient
+    /// itself is on Exchange.
     pub by: Address,
     /// The tenant of `by`, to which the content belongs.
     pub tenant: TenantId,
@@ -723,4 +729,6 @@ pub enum DirectoryAnswer {
     Lifecycle(Lifecycle),
     /// To `EnrolmentSecrets`.
     EnrolmentSecrets(Vec<EnrolmentSecret>),
+    /// To `Source`.
+    Source(SourceAnswer),
 }

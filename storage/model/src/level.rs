@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     GroupId,
     directory::DirectoryCommand,
+    outbound::{Origin, OutboundCommand},
+    policy,
     request::{Command, Execute},
 };
 
@@ -29,8 +31,10 @@ impl Level {
     pub const THIRD: Self = Self(3);
     /// Adds [`crate::lifecycle`]: its commands, queries and table.
     pub const FOURTH: Self = Self(4);
+    /// Adds [`crate::source`]: its commands, queries, table and policies, and mail that is relayed to Exchange.
+    pub const FIFTH: Self = Self(5);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     /// A level by its number.
     #[must_use]
@@ -60,10 +64,18 @@ impl fmt::Display for Level {
 impl Command {
     /// The lowest level at which a group may have this command in its log.
     #[must_use]
-    pub const fn level(&self) -> Level {
+    pub fn level(&self) -> Level {
         match self {
             Self::Account(_, command) => command.level(),
             Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
+            Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
+            Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
+            Self::Outbound(OutboundCommand::Accept(acceptance))
+            | Self::Outbound(OutboundCommand::Report { message: Some(acceptance), .. })
+                if acceptance.outbound.iter().any(|outbound| outbound.origin == Origin::Elsewhere) =>
+            {
+                Level::FIFTH
+            }
             // May be proposed at any level; the store proposes it only when all nodes know the new level.
             Self::RaiseLevel(_)
             | Self::Directory(_)

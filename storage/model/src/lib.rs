@@ -27,6 +27,7 @@ pub mod record;
 pub mod report;
 pub mod request;
 pub mod sending;
+pub mod source;
 pub mod sts;
 pub mod summary;
 pub mod time;

@@ -94,6 +94,10 @@ label! {
     /// A site's name, in the same format as a node's.
     SiteName, "a site"
 }
+label! {
+    /// A source's name, in the same format as a node's.
+    SourceName, "a source"
+}
 
 /// Reason why a text is not a label.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

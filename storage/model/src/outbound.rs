@@ -69,6 +69,9 @@ pub struct OutboundRecipient {
 /// literal, which begins with a bracket.
 pub const LOCAL_DESTINATION: &str = "local:";
 
+/// Prefix of a destination that is a route's name instead of a domain.
+pub const ROUTE_PREFIX: &str = "route:";
+
 impl OutboundRecipient {
     /// Whether its mail is for a local mailbox.
     #[must_use]
@@ -163,6 +166,8 @@ pub enum Origin {
     /// A TLS report of ours (RFC 8460). It is sent regardless of the destination's TLS policy (section 3): otherwise a
     /// domain with broken TLS would never receive the report about it.
     TlsReport,
+    /// A message from any sender for local addresses whose mailbox is on Exchange; it is relayed unchanged.
+    Elsewhere,
 }
 
 /// A worker of the outbound queue: one running gateway process. A UUID generated when it starts.

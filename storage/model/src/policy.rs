@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AccountId, DomainId};
+use crate::{AccountId, DomainId, level::Level, source};
 
 /// Type of a policy's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -185,6 +185,51 @@ pub const CATALOGUE: &[Policy] = &[
         about: "whether unauthenticated senders get a delivery notification on success (DSN) if they request it",
     },
     Policy {
+        key: source::CACHED_VERIFIER_LIFETIME,
+        kind: Kind::Number { min: 0, max: 720 },
+        unit: "hours",
+        default: "72",
+        per_domain: true,
+        per_account: true,
+        about: "time after a login in which its password is accepted while the source does not respond; 0: never",
+    },
+    Policy {
+        key: source::MAIL_AFTER_LEAVING,
+        kind: Kind::Boolean,
+        unit: "",
+        default: "true",
+        per_domain: true,
+        per_account: true,
+        about: "whether a user who is disabled or missing in the source still receives mail; shared mailboxes always do",
+    },
+    Policy {
+        key: source::OFFER_SCRAM,
+        kind: Kind::Boolean,
+        unit: "",
+        default: "false",
+        per_domain: false,
+        per_account: false,
+        about: "whether SCRAM is offered although a source exists; clients that choose it cannot log in to linked accounts",
+    },
+    Policy {
+        key: source::RETENTION,
+        kind: Kind::Number { min: 1, max: 36_500 },
+        unit: "days",
+        default: "30",
+        per_domain: true,
+        per_account: true,
+        about: "time until the account of a user who is missing in the source is removed with its mail",
+    },
+    Policy {
+        key: source::VERIFY_RECIPIENTS,
+        kind: Kind::Boolean,
+        unit: "",
+        default: "false",
+        per_domain: true,
+        per_account: false,
+        about: "whether mail for an unknown address is relayed to Exchange if Exchange accepts the address at RCPT",
+    },
+    Policy {
         key: "submission.address_literals",
         kind: Kind::Word(&["refuse", "send"]),
         unit: "",
@@ -256,6 +301,12 @@ pub enum PolicyError {
 #[must_use]
 pub fn find(key: &str) -> Option<&'static Policy> {
     CATALOGUE.iter().find(|policy| policy.key == key)
+}
+
+/// The level from which a group knows the policy with this key.
+#[must_use]
+pub fn level(key: &str) -> Level {
+    if key.starts_with("source.") { Level::FIFTH } else { Level::FIRST }
 }
 
 impl Policy {

@@ -6,7 +6,7 @@ use securanet_model::{
     Address, GroupId, ReversePath, TenantId, UnixMillis,
     content::Ingested,
     directory::ForwardingTarget,
-    outbound::{EnvelopeOptions, Notify, OutboundRecipient},
+    outbound::{EnvelopeOptions, Notify, Origin, OutboundRecipient, ROUTE_PREFIX},
 };
 
 use crate::srs::Srs;
@@ -27,6 +27,8 @@ pub struct ForwardedRecipient {
     pub group: GroupId,
     /// Whether a list with an owner led to it.
     pub through_list: bool,
+    /// The route to its mailbox, if that is on Exchange.
+    pub route: Option<String>,
 }
 
 impl ForwardedRecipient {
@@ -36,7 +38,30 @@ impl ForwardedRecipient {
     pub fn new(target: ForwardingTarget, sender: &ReversePath, is_local: bool, srs: &Srs, now: UnixMillis) -> Self {
         let sender = srs.forwarding_sender(&target, sender, is_local, now);
         let ForwardingTarget { address, by, tenant, group, through_list, .. } = target;
-        Self { to: address, sender, by, tenant, group, through_list }
+        Self { to: address, sender, by, tenant, group, through_list, route: None }
+    }
+
+    /// The recipients for targets and their routes ([`crate::client::StoreClient::exchange_routes`]). Exchange shares the
+    /// domain, so mail for it keeps its sender.
+    #[must_use]
+    pub fn all(
+        (targets, routes): (Vec<ForwardingTarget>, Vec<Option<String>>),
+        sender: &ReversePath,
+        is_local: bool,
+        srs: &Srs,
+        now: UnixMillis,
+    ) -> Vec<Self> {
+        let one = |(target, route): (_, Option<_>)| {
+            let keeps_sender = is_local || route.is_some();
+            Self { route, ..Self::new(target, sender, keeps_sender, srs, now) }
+        };
+        targets.into_iter().zip(routes).map(one).collect()
+    }
+
+    /// Why its message is sent.
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        origin_of(&self.to, &self.by)
     }
 
     /// Its entry in the queue. `targets` counts all accounts and remote addresses of the original recipient.
@@ -50,9 +75,21 @@ impl ForwardedRecipient {
             1 => (notify, original),
             _ => (notify.without_success(), original),
         };
-        let destination = self.to.domain().as_str().to_owned();
+        let destination = destination_of(&self.to, self.route.as_deref());
         OutboundRecipient { address: self.to.clone().into(), destination, notify, original }
     }
+}
+
+/// Mail for a recipient that is itself on Exchange is not forwarded: it gets no Delivered-To field.
+#[must_use]
+pub fn origin_of(to: &Address, by: &Address) -> Origin {
+    if to == by { Origin::Elsewhere } else { Origin::Forward(by.clone()) }
+}
+
+/// The destination in the queue: the route to Exchange, or else the domain.
+#[must_use]
+pub fn destination_of(to: &Address, route: Option<&str>) -> String {
+    route.map_or_else(|| to.domain().as_str().to_owned(), |route| format!("{ROUTE_PREFIX}{route}"))
 }
 
 /// The sender, if forwarded mail keeps it when its domain is local. That requires a submission, where it was checked.

@@ -8,11 +8,12 @@ use std::{
 use aws_lc_rs::hmac;
 use ipnet::IpNet;
 use securanet_model::{
-    AccountId, Address, DomainId, StoreError,
-    account::AccountRef,
+    AccountId, Address, DomainId, Freshness, StoreError,
     directory::{AccountStatus, Cluster, Credentials, DirectoryAnswer, DirectoryQuery, Page, ScramVerifier},
+    limits::DIRECTORY_LAG_MILLIS,
     policy::Scope,
     request::Topic,
+    source::{Link, LoginData, SourceAnswer, SourceName, SourceQuery},
 };
 use tokio::{
     sync::{OnceCell, watch},
@@ -25,6 +26,9 @@ use super::{
     credential_cache::{CredentialCache, Tag},
     exchange::Exchange,
     hasher::Hasher,
+    in_time,
+    linked::SourceLogins,
+    login_name::{LoginName, NAME_BYTES_MAX},
     look_up,
     password::{AppPasswordText, Password, SALT_BYTES, SCRAM_ITERATIONS, random},
     sessions::{self, OpenSessions, Proof},
@@ -32,11 +36,9 @@ use super::{
 };
 use crate::{
     client::{AccountLocation, StoreClient},
-    metric, name,
+    metric,
+    source::Sources,
 };
-
-/// Maximum length of a login name in bytes: local part, `@`, domain.
-const NAME_BYTES_MAX: usize = 320;
 
 /// Settings for authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -59,19 +61,15 @@ pub struct Authenticator {
     /// The directory's change counter.
     directory: watch::Receiver<u64>,
     watcher: OnceLock<JoinHandle<()>>,
-}
-
-/// A login name. An account stored exactly as typed takes precedence over one stored in the normalised form.
-pub(crate) struct LoginName {
-    /// As typed, in lower case.
-    exact: String,
-    /// The normalised form, by which attempts are counted too.
-    canonical: String,
+    source_logins: Option<SourceLogins>,
 }
 
 /// Result of a directory lookup, and the change counter before it.
 pub(crate) struct Found {
     pub(crate) credentials: Option<Box<Credentials>>,
+    pub(crate) link: Option<Link>,
+    /// The sources that have accounts in the name's domain.
+    pub(crate) sources: Vec<SourceName>,
     /// The form of the name that matched.
     name: String,
     seen: u64,
@@ -91,7 +89,20 @@ impl Authenticator {
     /// # Errors
     /// [`LoginError::Store`] if the system provides no random bytes.
     pub fn new(client: StoreClient, settings: LoginSettings) -> Result<Arc<Self>, LoginError> {
+        Self::with_sources(client, settings, None)
+    }
+
+    /// Like [`Self::new`]; passwords of linked accounts are checked at their sources.
+    ///
+    /// # Errors
+    /// [`LoginError::Store`] if the system provides no random bytes.
+    pub fn with_sources(
+        client: StoreClient,
+        settings: LoginSettings,
+        sources: Option<Sources>,
+    ) -> Result<Arc<Self>, LoginError> {
         let authenticator = Arc::new(Self {
+            source_logins: sources.map(SourceLogins::new),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>().map_err(internal)?),
             cluster: OnceCell::new(),
             hasher: Hasher::new().map_err(internal)?,
@@ -126,7 +137,12 @@ impl Authenticator {
     pub fn mechanisms(&self, context: &SaslContext) -> Vec<Mechanism> {
         let bindable = context.tls.as_ref().is_some_and(|tls| tls.exporter.is_some());
         let all = [Mechanism::ScramSha256Plus, Mechanism::ScramSha256, Mechanism::Plain, Mechanism::Login];
-        let offered = |mechanism: &Mechanism| *mechanism != Mechanism::ScramSha256Plus || bindable;
+        let scram = self.source_logins().is_none_or(|logins| logins.sources.known.last().offers_scram());
+        let offered = |mechanism: &Mechanism| match mechanism {
+            Mechanism::ScramSha256Plus => scram && bindable,
+            Mechanism::ScramSha256 => scram,
+            Mechanism::Plain | Mechanism::Login => true,
+        };
         if context.is_private() { all.into_iter().filter(offered).collect() } else { Vec::new() }
     }
 
@@ -146,29 +162,30 @@ impl Authenticator {
     ) -> Result<Login, LoginError> {
         let name = LoginName::parse(user);
         let attempt = self.begin(name.as_ref(), user, peer).await?;
+        let began = Instant::now();
         let mut found = self.find(name.as_ref()).await?;
-        // A text that SASLprep rejects cannot be a valid password, but must take the same time as a wrong one.
-        let password = std::str::from_utf8(password).ok().and_then(|text| Password::prepare(text).ok());
         let client = (!self.is_shared(peer)).then_some(peer);
-        let mut proof = self.check_credentials(client, &found, name.as_ref(), password.as_ref()).await?;
-        if proof.is_none() {
+        let mut proof = self.check_found(client, &found, name.as_ref(), password).await;
+        if proof == Ok(None) {
             // The password may have been changed a moment ago, and the nearest replica may be stale.
             let now = self.find_now(name.as_ref()).await?;
             if now.version() != found.version() {
-                proof = self.check_credentials(client, &now, name.as_ref(), password.as_ref()).await?;
+                proof = self.check_found(client, &now, name.as_ref(), password).await;
                 found = now;
             }
         }
-        match (&found.credentials, proof) {
-            (Some(credentials), Some(proof)) if found.may_act_as(credentials, authzid) => {
+        let error = match (&found.credentials, proof) {
+            (Some(credentials), Ok(Some(proof))) if found.may_act_as(credentials, authzid) => {
                 attempt.succeeded(Instant::now());
-                self.open(credentials, proof, found.seen)
+                return self.open(credentials, proof, found.seen);
             }
-            _ => {
-                attempt.failed(Instant::now());
-                Err(LoginError::Refused)
-            }
+            (_, Ok(_)) => LoginError::Refused,
+            (_, Err(error)) => error,
+        };
+        if matches!(error, LoginError::Refused | LoginError::SourceUnavailable) {
+            attempt.failed(Instant::now());
         }
+        Err(self.conceal(&found, error, began).await)
     }
 
     /// Whether the address is shared by many users.
@@ -219,26 +236,49 @@ impl Authenticator {
 
     async fn find_exactly(&self, name: &str, of: Consistency) -> Result<Found, LoginError> {
         let seen = *self.directory.borrow();
+        if let Some(logins) = self.source_logins()
+            && !logins.sources.known.current().await?.sources.is_empty()
+        {
+            return self.find_with_link(name, of, seen).await;
+        }
         let query = DirectoryQuery::Credentials(name.to_owned());
         let answer = match of {
             Consistency::NearestReplica => look_up(&self.client, query).await?,
             Consistency::Strong => ask(&self.client, query).await?,
         };
         match answer {
-            DirectoryAnswer::Credentials(credentials) => Ok(Found { credentials, name: name.to_owned(), seen }),
+            DirectoryAnswer::Credentials(credentials) => {
+                Ok(Found { credentials, link: None, sources: Vec::new(), name: name.to_owned(), seen })
+            }
             other => Err(unexpected_response(&other)),
         }
     }
 
+    async fn find_with_link(&self, name: &str, of: Consistency, seen: u64) -> Result<Found, LoginError> {
+        let as_of = match of {
+            Consistency::NearestReplica => Freshness::Within(DIRECTORY_LAG_MILLIS),
+            Consistency::Strong => Freshness::Now,
+        };
+        match in_time(self.client.query_source(SourceQuery::Login(name.to_owned()), as_of)).await? {
+            SourceAnswer::Login(data) => {
+                let LoginData { credentials, link, sources } = *data;
+                Ok(Found { credentials: credentials.map(Box::new), link, sources, name: name.to_owned(), seen })
+            }
+            other => Err(unexpected_response(&DirectoryAnswer::Source(other))),
+        }
+    }
+
     /// The kind of credential that the password matches, if any: from the cache, or with one computation.
-    async fn check_credentials(
+    pub(super) async fn check_credentials(
         &self,
         client: Option<IpAddr>,
         found: &Found,
         name: Option<&LoginName>,
-        password: Option<&Password>,
+        password: &[u8],
     ) -> Result<Option<Proof>, LoginError> {
-        let typed = password.map_or("", Password::expose);
+        // A text that SASLprep rejects cannot be a valid password, but must take the same time as a wrong one.
+        let password = std::str::from_utf8(password).ok().and_then(|text| Password::prepare(text).ok());
+        let typed = password.as_ref().map_or("", Password::expose);
         let Some(credentials) = &found.credentials else {
             let name = name.map_or("", |name| &name.canonical);
             let tag = self.tag(b"nobody", &[name.as_bytes(), typed.as_bytes()]);
@@ -272,8 +312,7 @@ impl Authenticator {
         if account.status == AccountStatus::Suspended {
             return Err(LoginError::Disabled);
         }
-        let place =
-            AccountLocation { group: account.group, account: AccountRef { id: account.id, epoch: account.epoch } };
+        let place = AccountLocation::of(account);
         let session = self.logins.open(account, proof, seen).ok_or(LoginError::TooManySessions)?;
         Ok(Login { account: Arc::new(account.clone()), place, session: Arc::new(session) })
     }
@@ -345,16 +384,22 @@ impl Authenticator {
         }
     }
 
-    fn tag(&self, what: &[u8], parts: &[&[u8]]) -> Tag {
+    pub(super) fn tag(&self, what: &[u8], parts: &[&[u8]]) -> Tag {
         sign(&self.key, what, parts)
     }
 
-    #[cfg(test)]
+    pub(super) const fn client(&self) -> &StoreClient {
+        &self.client
+    }
+
+    pub(super) const fn source_logins(&self) -> Option<&SourceLogins> {
+        self.source_logins.as_ref()
+    }
+
     pub(crate) fn hasher(&self) -> &Hasher {
         &self.hasher
     }
 
-    #[cfg(test)]
     pub(crate) fn credential_cache(&self) -> &CredentialCache {
         &self.credential_cache
     }
@@ -389,40 +434,6 @@ impl Found {
     }
 }
 
-impl LoginName {
-    /// Parses a login name; `None` if no account can have it.
-    pub(crate) fn parse(user: &str) -> Option<Self> {
-        if user.len() > NAME_BYTES_MAX || user.is_empty() {
-            return None;
-        }
-        // Keyboards of phones append a space.
-        let exact = canonical(user.trim_end()).unwrap_or_else(|| user.to_lowercase());
-        let canonical = normalised(user).unwrap_or_else(|| exact.clone());
-        Some(Self { exact, canonical })
-    }
-}
-
-/// The canonical form of an address.
-fn canonical(text: &str) -> Option<String> {
-    Address::parse(text).ok().map(|address| address.canonical())
-}
-
-/// The normalised form. A name that is invalid for new accounts (letters of several scripts) is prepared with SASLprep
-/// like in SCRAM (RFC 4013), which finds accounts of earlier releases.
-fn normalised(user: &str) -> Option<String> {
-    let user = name::with_ascii_at(user.trim());
-    let form = if user.contains('@') {
-        name::new_address(&user).ok().map(|address| address.canonical())
-    } else {
-        name::normalise(&user).ok()
-    };
-    form.or_else(|| {
-        let prepared = stringprep::saslprep(&user).ok()?;
-        let form = canonical(&prepared).unwrap_or_else(|| prepared.to_lowercase());
-        (!form.is_empty()).then_some(form)
-    })
-}
-
 /// Counts and logs the result of an attempt.
 pub(crate) fn report(mechanism: &'static str, user: &str, outcome: &Result<Login, LoginError>) {
     match outcome {
@@ -440,7 +451,10 @@ pub(crate) fn report(mechanism: &'static str, user: &str, outcome: &Result<Login
 }
 
 /// The only verifier that this text could match, the kind of credential, and the text as it was hashed.
-fn candidate<'a>(credentials: &'a Credentials, typed: &str) -> (Proof, Option<&'a str>, zeroize::Zeroizing<String>) {
+pub(super) fn candidate<'a>(
+    credentials: &'a Credentials,
+    typed: &str,
+) -> (Proof, Option<&'a str>, zeroize::Zeroizing<String>) {
     if let Some(text) = AppPasswordText::parse(typed) {
         let app = credentials.app_passwords.iter().find(|app| text.selects(&app.verifiers));
         if let Some(app) = app {

@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use super::{
     Login, LoginError, Mechanism, SaslContext, SaslStep,
-    authenticator::{Authenticator, Found, LoginName, nonce, report},
+    authenticator::{Authenticator, Found, nonce, report},
+    login_name::LoginName,
     plain::PlainMessage,
     scram::{ClientFirst, ExpectFinal, Offer, ScramError},
     sessions::Proof,
@@ -68,7 +69,7 @@ impl Exchange {
         let offered = self.authenticator.mechanisms(&self.context).contains(&self.mechanism);
         match std::mem::replace(&mut self.state, State::Over) {
             State::Begin if !self.context.is_private() => Err(LoginError::PrivacyRequired),
-            State::Begin if !offered => Err(LoginError::Malformed("SCRAM-SHA-256-PLUS requires TLS 1.3")),
+            State::Begin if !offered => Err(LoginError::Malformed("mechanism is not offered on this connection")),
             State::Begin if response.is_empty() => Ok(self.ask_first()),
             State::Begin | State::ClientSpeaks => self.first(response).await,
             State::LoginUser => self.login_user(response),

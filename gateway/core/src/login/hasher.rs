@@ -115,6 +115,20 @@ impl Hasher {
 
     async fn compute(&self, client: Option<IpAddr>, phc: String, password: String) -> Result<bool, LoginError> {
         let password = Zeroizing::new(password);
+        self.on_a_core(client, move || verify(&phc, &password)).await
+    }
+
+    /// A new PHC string for a text.
+    pub(crate) async fn hash(&self, client: Option<IpAddr>, text: Zeroizing<String>) -> Result<String, LoginError> {
+        let hash = move || password::hash(&text, &password::random::<{ password::SALT_BYTES }>()?);
+        self.on_a_core(client, move || hash().map_err(|error| StoreError::Internal(error.to_string()))).await
+    }
+
+    async fn on_a_core<T: Send + 'static>(
+        &self,
+        client: Option<IpAddr>,
+        computation: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, LoginError> {
         let permit = tokio::time::timeout(QUEUE_TIMEOUT, self.core(client))
             .await
             .map_err(|_| StoreError::Busy)?
@@ -123,11 +137,11 @@ impl Hasher {
         self.runs.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         let computed = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
-            let matches_password = verify(&phc, &password);
+            let result = computation();
             metric::login_hashed(began.elapsed());
             // Held until the computation ends, even if its request was cancelled.
             drop(permit);
-            matches_password
+            result
         });
         Ok(computed.await.map_err(|error| StoreError::Internal(format!("argon2id: {error}")))??)
     }

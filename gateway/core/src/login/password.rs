@@ -161,7 +161,7 @@ impl AppPasswordText {
 }
 
 /// argon2id as a PHC string.
-fn hash(password: &str, salt: &[u8]) -> Result<String, PasswordError> {
+pub(crate) fn hash(password: &str, salt: &[u8]) -> Result<String, PasswordError> {
     let failed = |_| PasswordError::Computation("argon2id failed");
     let params = params()?;
     let argon2 = Argon2::from(&params);

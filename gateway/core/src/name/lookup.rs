@@ -11,6 +11,7 @@ use securanet_model::{
     directory::{DirectoryAnswer, DirectoryQuery, Resolution},
     limits::DIRECTORY_LAG_MILLIS,
     sending::SenderPermission,
+    source::RecipientRule,
 };
 
 use super::lookup_form;
@@ -104,6 +105,9 @@ impl StoreClient {
     async fn is_stored(&self, address: &Address, found: &Resolution, as_of: Freshness) -> Result<bool, StoreError> {
         if *found == Resolution::Unknown {
             return Ok(false);
+        }
+        if matches!(found, Resolution::Local(found) if found.onward.iter().any(|to| to.by == to.address)) {
+            return Ok(!matches!(self.recipient_rule(address, None, as_of).await?, RecipientRule::Unlisted(_)));
         }
         let domain = match self.directory_as(DirectoryQuery::Domain(address.domain().clone()), as_of).await? {
             DirectoryAnswer::Domain(domain) => domain,

@@ -2,9 +2,12 @@
 
 use std::net::SocketAddr;
 
-use securanet_gateway::model::outbound::Outcome;
+use securanet_gateway::model::{Address, outbound::Outcome};
 
-use super::{Client, OpenFailure, capability::Capabilities, connection::Connection, open, settings::Timeouts};
+use super::{
+    Client, OpenFailure, capability::Capabilities, connection::Connection, failure::ANSWER_BYTES_MAX, open,
+    reply::Reply, settings::Timeouts,
+};
 use crate::route::Hop;
 
 /// The state before the next transaction.
@@ -92,6 +95,29 @@ impl Session {
     #[must_use]
     pub fn reusable(&self) -> bool {
         self.state != State::Broken && self.used < self.used_max
+    }
+
+    /// Whether the server accepts a recipient of a message from the null sender. Only QUIT may follow.
+    ///
+    /// # Errors
+    /// The reason, if the server neither accepted nor rejected the address itself.
+    pub async fn accepts(&mut self, address: &Address) -> Result<bool, String> {
+        self.state = State::MustReset;
+        let utf8 = if address.needs_utf8() { " SMTPUTF8" } else { "" };
+        let sender = self.request(&format!("MAIL FROM:<>{utf8}\r\n")).await?;
+        if !sender.is_positive() {
+            return Err(sender.text(ANSWER_BYTES_MAX));
+        }
+        let reply = self.request(&format!("RCPT TO:<{address}>\r\n")).await?;
+        // X.7.x is about this client, not about the address (RFC 3463 3.8).
+        let is_unknown = reply.is_permanent() && !matches!(reply.detail(), Some((7, _)));
+        if reply.is_positive() || is_unknown { Ok(reply.is_positive()) } else { Err(reply.text(ANSWER_BYTES_MAX)) }
+    }
+
+    async fn request(&mut self, line: &str) -> Result<Reply, String> {
+        let within = self.timeouts.recipient;
+        self.connection.write(line.as_bytes(), within).await.map_err(|error| error.to_string())?;
+        self.connection.reply(within).await.map_err(|error| error.to_string())
     }
 
     /// Sends QUIT, waits briefly for the reply and closes the connection.

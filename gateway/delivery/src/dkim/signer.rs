@@ -174,6 +174,7 @@ fn answerable(item: &ItemView, author: Option<DomainName>) -> Option<DomainName>
     let by = match (&item.origin, &item.sender) {
         (Origin::Report | Origin::Local | Origin::TlsReport, _) => return author,
         _ if item.options.author_checked => return author,
+        (Origin::Elsewhere, _) => return None,
         (Origin::Forward(by), _) | (Origin::Account(_) | Origin::Relay(_), ReversePath::Address(by)) => by.domain(),
         (Origin::Account(_) | Origin::Relay(_), _) => return None,
     };

@@ -19,6 +19,7 @@ pub(super) enum Kind {
     Aaaa,
     Tlsa,
     Txt,
+    Srv,
 }
 
 impl Kind {
@@ -29,6 +30,7 @@ impl Kind {
             Self::Aaaa => RecordType::AAAA,
             Self::Tlsa => RecordType::TLSA,
             Self::Txt => RecordType::TXT,
+            Self::Srv => RecordType::SRV,
         }
     }
 }
@@ -54,6 +56,8 @@ pub(super) enum Value {
     Address(IpAddr),
     Tlsa(TlsaRecord),
     Text(Vec<u8>),
+    /// The host of a service.
+    Service(String),
 }
 
 /// Existing records.
@@ -158,6 +162,7 @@ fn value(record: &Record) -> Option<Value> {
             matching: tlsa.matching.into(),
             data: tlsa.cert_data.clone(),
         })),
+        RData::SRV(service) => Some(Value::Service(host(&service.target))),
         RData::TXT(text) => Some(Value::Text(text.txt_data.concat())),
         _ => None,
     }

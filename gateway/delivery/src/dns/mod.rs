@@ -191,6 +191,16 @@ impl Dns {
         Ok(records.values.iter().filter_map(text).collect())
     }
 
+    /// The hosts in the SRV records of a name (RFC 2782), in no particular order; empty if there are none.
+    ///
+    /// # Errors
+    /// [`DnsFailure::Temporary`], [`DnsFailure::ResolverUnavailable`].
+    pub async fn service_hosts(&self, name: &str) -> Result<Vec<String>, DnsFailure> {
+        let Ok(records) = self.ask(name, Kind::Srv, false).await? else { return Ok(Vec::new()) };
+        let host = |value: &Value| if let Value::Service(host) = value { Some(host.clone()) } else { None };
+        Ok(records.values.iter().filter_map(host).filter(|host| !host.is_empty()).collect())
+    }
+
     pub(crate) async fn host_addresses(&self, host: &str, fresh: bool) -> Result<HostAddresses, DnsFailure> {
         let (six, four) = tokio::join!(self.ask(host, Kind::Aaaa, fresh), self.ask(host, Kind::A, fresh));
         let found = [&six, &four].map(|asked| asked.as_ref().ok().and_then(|known| known.as_ref().ok()).cloned());

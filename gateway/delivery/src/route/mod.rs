@@ -25,6 +25,7 @@ use securanet_gateway::model::{DomainName, HostLiteral, RecipientAddress, Revers
 
 pub use hop::{Hop, Login, TlsDemand};
 use pattern::{DomainPattern, SenderPattern};
+pub use securanet_gateway::model::outbound::ROUTE_PREFIX;
 use selection::Selection;
 use settings::Smarthost;
 pub use settings::{Families, LoginSettings, RouteSettings, RouterSettings, TlsSetting};
@@ -36,8 +37,6 @@ use crate::{
     tls::policy::{Policies, PolicyQuery},
 };
 
-/// Prefix of a destination that is a route's name instead of a domain.
-pub const ROUTE_PREFIX: &str = "route:";
 /// Maximum number of hosts that are tried in one attempt.
 pub const HOPS_MAX: usize = 10;
 

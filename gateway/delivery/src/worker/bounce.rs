@@ -8,7 +8,7 @@
 //! cannot be delivered is dropped, or reported to the postmaster if the policy `queue.double_bounce` says so.
 
 use securanet_gateway::{
-    local_delivery::{Copies, Lookup, Recipient, Source},
+    local_delivery::{Copies, Lookup, Recipient, Source, destination_of, origin_of},
     model::{
         Address, ReversePath, StoreError, TenantId, UnixMillis,
         content::{Ingested, NewMessage},
@@ -213,10 +213,10 @@ async fn compose(
     let Some(report) = Report::new(view, positions, notice, &core.names, core.now()) else { return Ok(None) };
     let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
     Ok(Some(match sender {
-        Sender::Local(address, found) => to_local_sender((tenant, message), found, &address, &written),
+        Sender::Local(address, found) => to_local_sender(core, (tenant, message), found, &address, &written).await?,
         Sender::Remote(address) => Acceptance {
             fan_out: Vec::new(),
-            outbound: vec![outbound(message.message, address, Origin::Report, &written)],
+            outbound: vec![outbound(message.message, (address, None), Origin::Report, &written)],
         },
         Sender::Deleted => return Ok(None),
     }))
@@ -268,7 +268,7 @@ async fn for_postmaster(
     let to = (core.now(), &postmaster);
     let report = Report::to_postmaster(view, positions, Notice::Failure, &core.names, to);
     let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
-    Ok(Some(to_local_sender((tenant, message), found, &postmaster, &written)))
+    to_local_sender(core, (tenant, message), found, &postmaster, &written).await.map(Some)
 }
 
 /// The tenant that owns a DSN to local addresses.
@@ -295,24 +295,34 @@ async fn original(core: &Core, queue: &Queue, item: u64) -> Result<Option<Box<dy
 }
 
 /// Delivers the DSN to the sender's mailboxes and forwarding addresses.
-fn to_local_sender(
+async fn to_local_sender(
+    core: &Core,
     message: (TenantId, Ingested),
-    found: Destinations,
+    mut found: Destinations,
     address: &Address,
     written: &Written,
-) -> Acceptance {
+) -> Result<Acceptance, StoreError> {
     // A sender with more forwarding addresses than one commit allows gets the DSN at the first ones.
-    let onward = found.onward.into_iter().take(ACCEPTED_OUTBOUND_MAX);
-    let forwarded = onward.map(|on| outbound(message.1.message.clone(), on.address, Origin::Forward(on.by), written));
+    found.onward.truncate(ACCEPTED_OUTBOUND_MAX);
+    let routes = core.client.exchange_routes(&found.onward).await?;
+    let forwarded = found.onward.into_iter().zip(routes).map(|(on, route)| {
+        let origin = origin_of(&on.address, &on.by);
+        outbound(message.1.message.clone(), (on.address, route), origin, written)
+    });
     let mut copies = Copies::new(Source::Report, &ReversePath::Null, std::slice::from_ref(&message));
     let all = copies.add(Recipient { address, accounts: &found.accounts, has_quota: false });
     let fan_out = copies.fan_out(&message, &all).map(|(fan_out, _)| fan_out);
-    Acceptance { fan_out: fan_out.into_iter().collect(), outbound: forwarded.collect() }
+    Ok(Acceptance { fan_out: fan_out.into_iter().collect(), outbound: forwarded.collect() })
 }
 
-fn outbound(message: NewMessage, to: Address, origin: Origin, written: &Written) -> Outbound {
+fn outbound(
+    message: NewMessage,
+    (to, route): (Address, Option<String>),
+    origin: Origin,
+    written: &Written,
+) -> Outbound {
     let recipient = OutboundRecipient {
-        destination: to.domain().as_str().to_owned(),
+        destination: destination_of(&to, route.as_deref()),
         address: to.into(),
         // A DSN never causes another one.
         notify: Notify::Never,

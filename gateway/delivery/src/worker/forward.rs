@@ -45,8 +45,8 @@ impl Delivery<'_> {
         };
         let (srs, now) = (self.srs().await?, self.core.now());
         let mut alike: Vec<Vec<ForwardedRecipient>> = Vec::new();
-        for target in onward {
-            let to = ForwardedRecipient::new(target.clone(), &sender, is_local, &srs, now);
+        let routes = self.core.client.exchange_routes(onward).await?;
+        for to in ForwardedRecipient::all((onward.clone(), routes), &sender, is_local, &srs, now) {
             match alike.iter_mut().find(|others| others[0].sender == to.sender && others[0].by == to.by) {
                 Some(others) => others.push(to),
                 None => alike.push(vec![to]),
@@ -55,7 +55,7 @@ impl Delivery<'_> {
         let mut sent = Sent::Nowhere;
         for to in alike {
             let ingested = self.message(to[0].tenant).await?;
-            if LoopCheck::of(&ingested).has_forwarded(&to[0].by) {
+            if matches!(to[0].origin(), Origin::Forward(by) if LoopCheck::of(&ingested).has_forwarded(&by)) {
                 continue;
             }
             for to in to.chunks(RECIPIENTS_MAX) {
@@ -84,7 +84,7 @@ impl Delivery<'_> {
             sender: to[0].sender.clone(),
             recipients: to.iter().map(recipient).collect(),
             options: forwarded_options(view.options.clone(), to[0].through_list),
-            origin: Origin::Forward(to[0].by.clone()),
+            origin: to[0].origin(),
             message_id: view.message_id.clone(),
             trace_id: view.trace_id.clone(),
             hold_until: None,

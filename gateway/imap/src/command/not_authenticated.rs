@@ -118,6 +118,10 @@ fn refused(error: &LoginError) -> CommandError {
     let tagged = match error {
         LoginError::Refused => Tagged::no("Authentication failed").code(Code::AUTHENTICATION_FAILED),
         LoginError::Disabled => Tagged::no("Account is disabled").code(Code::CONTACT_ADMIN),
+        LoginError::PasswordExpired => Tagged::no("Password expired, change it in Windows").code(Code::EXPIRED),
+        LoginError::SourceUnavailable => {
+            Tagged::no("Temporary authentication failure, try again later").code(Code::UNAVAILABLE)
+        }
         LoginError::PrivacyRequired => {
             Tagged::no("Plaintext authentication disallowed on non-secure (SSL/TLS) connections")
                 .code(Code::PRIVACY_REQUIRED)

@@ -138,7 +138,7 @@ fn forwarded_copy(onward: &ForwardedRecipient, recipient: OutboundRecipient) -> 
         group: onward.group,
         tenant: onward.tenant,
         sender: onward.sender.clone(),
-        origin: Origin::Forward(onward.by.clone()),
+        origin: onward.origin(),
         through_list: onward.through_list,
         recipient,
     }

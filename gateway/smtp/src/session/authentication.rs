@@ -69,7 +69,13 @@ impl Conversation {
         };
         let offered = submission.authenticator.mechanisms(&context).contains(&mechanism);
         if context.is_private() && !offered {
-            return Ok(Err(Reply::new(504, (5, 4), "Authentication mechanism requires TLS 1.3")));
+            let offers_scram = submission.authenticator.mechanisms(&context).contains(&Mechanism::ScramSha256);
+            let text = if offers_scram {
+                "Authentication mechanism requires TLS 1.3"
+            } else {
+                "Unrecognized authentication type"
+            };
+            return Ok(Err(Reply::new(504, (5, 4), text)));
         }
         let mut exchange = submission.authenticator.start(mechanism, context);
         let mut response = match initial.map(|initial| encoding::decode_initial_response(&initial.0)) {
@@ -103,9 +109,13 @@ impl Conversation {
 /// The reply to a failed login (RFC 4954 4 and 6).
 fn reply_to(error: &LoginError) -> Reply {
     match error {
-        LoginError::Refused | LoginError::Disabled => Reply::new(535, (7, 8), format!("Error: {error}")),
+        LoginError::Refused | LoginError::Disabled | LoginError::PasswordExpired => {
+            Reply::new(535, (7, 8), format!("Error: {error}"))
+        }
         LoginError::PrivacyRequired => Reply::new(538, (7, 11), error.to_string()),
-        LoginError::TooManyAttempts { .. } | LoginError::TooManySessions => Reply::new(454, (7, 0), error.to_string()),
+        LoginError::TooManyAttempts { .. } | LoginError::TooManySessions | LoginError::SourceUnavailable => {
+            Reply::new(454, (7, 0), error.to_string())
+        }
         LoginError::Malformed(_) => Reply::new(501, (5, 2), error.to_string()),
         LoginError::Cancelled => Reply::new(501, (7, 0), "Authentication aborted"),
         LoginError::Store(StoreError::Draining) => store_error::draining(),

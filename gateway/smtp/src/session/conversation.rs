@@ -250,7 +250,7 @@ impl Conversation {
     async fn admit(&mut self, state: Greeted, mail: MailFrom) -> Result<State, End> {
         let smtp = Arc::clone(&self.smtp);
         let Some(submission) = &smtp.submission else { return Err(End::Done) };
-        let certificate = self.io.tls().and_then(|tls| tls.client_certificate).map(CertificateDigest);
+        let certificate = self.certificate();
         let client = submission::Client { peer: self.peer, certificate, local_user: self.local_user.clone() };
         let (state, reply) = match submission.admit(self.login.as_ref(), &client, &mail.sender).await {
             Ok(submitter) => {
@@ -278,6 +278,16 @@ impl Conversation {
         Ok(state)
     }
 
+    fn certificate(&self) -> Option<CertificateDigest> {
+        self.io.tls().and_then(|tls| tls.client_certificate).map(CertificateDigest)
+    }
+
+    /// Whether the client is the Exchange of a source.
+    pub(super) fn is_exchange(&self) -> bool {
+        let exchange = self.smtp.recipients.exchange.as_ref().filter(|_| self.smtp.submission.is_none());
+        exchange.is_some_and(|exchange| exchange.is_client(self.peer, self.certificate().as_ref()))
+    }
+
     /// RFC 4954 6, RFC 3207 4.
     fn authentication_required(&self) -> Reply {
         let needs_tls = self.tls.is_some() && !self.sasl().is_private();
@@ -294,7 +304,8 @@ impl Conversation {
             self.smtp.source_nat.check(&self.smtp.store, self.peer, &transaction.envelope.mail.sender).await;
         }
         let submitter = transaction.envelope.submitter.clone();
-        let mut admitted = self.smtp.recipients.admit(&rcpt, &transaction.envelope.mail, submitter.as_deref()).await;
+        let (mail, is_exchange) = (&transaction.envelope.mail, self.is_exchange());
+        let mut admitted = self.smtp.recipients.admit(&rcpt, mail, submitter.as_deref(), is_exchange).await;
         if let (Ok(_), Some(submission), Some(submitter)) = (&admitted, &self.smtp.submission, &submitter)
             && let Err(reply) = submission.count_recipient(submitter)
         {

@@ -14,8 +14,10 @@ use super::{
     state::{Chunk, Chunking, Greeted, State, Transaction},
 };
 use crate::{
+    coexistence::Coexistence,
     commit::{Commit, Committed},
     envelope::Envelope,
+    exchange_fields::ExchangeFields,
     grammar::{ContentScanner, DataFault, Reply, Scan},
     incoming::{IncomingMessage, IncomingOptions},
     metric,
@@ -150,7 +152,9 @@ impl Conversation {
             None => trace,
         };
         let completion = submitter.map(|submitter| Completion::new(Arc::clone(submitter), id.clone(), at));
+        let reaches_exchange = self.smtp.recipients.exchange.as_ref().is_some_and(Coexistence::has_route);
         let options = IncomingOptions {
+            exchange_fields: (reaches_exchange && !self.is_exchange()).then(ExchangeFields::default),
             origin: self.origin(),
             tenants: &envelope.tenants,
             trace,

@@ -7,7 +7,7 @@ use securanet_gateway::{
     model::{
         AccountId, Address, StoreError, TenantId,
         account::AccountRef,
-        directory::{self, DirectoryAnswer, DirectoryQuery},
+        directory,
         policy::Scope,
         sending::{RelayGrant, SenderPermission},
     },
@@ -57,11 +57,7 @@ pub(crate) struct Submitter {
 
 /// The value of a policy for an account; empty if the store does not know the policy.
 pub(super) async fn policy(store: &StoreClient, key: &str, account: AccountId) -> Result<String, StoreError> {
-    let query = DirectoryQuery::Policy(key.to_owned(), Scope::Account(account));
-    match store.look_up(query).await? {
-        DirectoryAnswer::Policy(value) => Ok(value.map(|(value, _)| value).unwrap_or_default()),
-        other => Err(StoreError::Internal(format!("unexpected response to Policy query: {other:?}"))),
-    }
+    store.policy(key, Scope::Account(account)).await
 }
 
 impl Policies {
@@ -135,7 +131,7 @@ impl Submitter {
     }
 
     /// Its own address, for a missing From and for Sender.
-    pub(super) fn address(&self) -> &Address {
+    pub(crate) fn address(&self) -> &Address {
         match &self.principal {
             Principal::Account(account) => &account.address,
             Principal::Device { sender, .. } | Principal::LocalUser { sender, .. } => sender,

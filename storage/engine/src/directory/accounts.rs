@@ -12,7 +12,7 @@ use securanet_model::{
 use super::{
     Failure, Outcome,
     addresses::{self, AddressRow},
-    aliases, cluster, credentials, forwardings, grants, policies, references,
+    aliases, cluster, credentials, forwardings, grants, policies, references, source,
 };
 use crate::{
     EngineError,
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Maximum length of a display name in bytes. It fits several times into a header line.
-const DISPLAY_NAME_BYTES_MAX: usize = 256;
+pub(super) const DISPLAY_NAME_BYTES_MAX: usize = 256;
 
 /// The arguments of `CreateAccount` and `CreateAccountIn`.
 pub(super) struct NewAccount<'c> {
@@ -50,7 +50,7 @@ pub(super) fn behind(view: &ReadView<'_>, address: &Address, row: AddressRow) ->
             Some(AddressRow::Account(id)) => get(view, id),
             _ => Ok(None),
         },
-        AddressRow::List => Ok(None),
+        AddressRow::List | AddressRow::Elsewhere => Ok(None),
     }
 }
 
@@ -118,6 +118,7 @@ pub(super) fn update(
 
 pub(super) fn delete(tx: &mut Tx<'_>, id: AccountId) -> Outcome {
     let account = must_exist(tx, id)?;
+    source::forget_account(tx, id)?;
     addresses::free(tx, &account.address);
     references::remove_references_to(tx, &account.address)?;
     policies::forget(tx, Scope::Account(id));
@@ -171,7 +172,7 @@ fn spread(id: AccountId) -> u64 {
     hash ^ (hash >> 31)
 }
 
-fn store(tx: &mut Tx<'_>, account: &Account) {
+pub(super) fn store(tx: &mut Tx<'_>, account: &Account) {
     let key = tx.key(Table::Account).u64(account.id.get());
     tx.put_record(key, account);
 }

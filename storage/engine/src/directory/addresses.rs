@@ -25,6 +25,8 @@ pub(super) enum AddressRow {
     Alias,
     /// A list; its members are in [`Table::List`].
     List,
+    /// An address whose mailbox is on Exchange; its entry is in [`Table::Source`].
+    Elsewhere,
 }
 
 /// The result of a lookup.

@@ -34,6 +34,7 @@ pub(super) fn next(view: &ReadView<'_>, address: &Address, row: AddressRow) -> R
     Ok(match row {
         AddressRow::Account(id) => forwardings::get(view, id)?.map(|forwarding| forwarding.to).unwrap_or_default(),
         AddressRow::Alias => aliases::get(view, address)?.map(|alias| alias.target).into_iter().collect(),
+        AddressRow::Elsewhere => Vec::new(),
         AddressRow::List => lists::get(view, address)?.map(|list| list.members).unwrap_or_default(),
     })
 }

@@ -7,7 +7,7 @@
 use securanet_kv::Direction;
 use securanet_model::{
     AccountId, Address, AppPasswordId, UnixMillis,
-    directory::{AppPassword, Credentials, DirectoryRefusal, DirectoryReply, Domain, Verifiers},
+    directory::{Account, AppPassword, Credentials, DirectoryRefusal, DirectoryReply, Domain, Verifiers},
     record,
 };
 use serde::{Deserialize, Serialize};
@@ -102,10 +102,15 @@ pub(super) fn by_login(view: &ReadView<'_>, login: &str) -> Result<Option<Creden
     let Some(address) = login_address(view, login)? else { return Ok(None) };
     let Some(row) = addresses::exact(view, &address)? else { return Ok(None) };
     let Some(account) = accounts::behind(view, &address, row)? else { return Ok(None) };
+    of(view, account).map(Some)
+}
+
+/// The credentials of an account.
+pub(super) fn of(view: &ReadView<'_>, account: Account) -> Result<Credentials, EngineError> {
     let row = get(view, account.id)?;
     let allowed = policies::is_true(view, "account.app_passwords", &account)?;
     let app_passwords = if allowed { row.app_passwords } else { Vec::new() };
-    Ok(Some(Credentials { account, password: row.password, app_passwords }))
+    Ok(Credentials { account, password: row.password, app_passwords })
 }
 
 fn login_address(view: &ReadView<'_>, login: &str) -> Result<Option<Address>, EngineError> {
@@ -118,7 +123,7 @@ fn login_address(view: &ReadView<'_>, login: &str) -> Result<Option<Address>, En
     Ok(Address::new(login, domain.name).ok())
 }
 
-fn check_verifiers(verifiers: &Verifiers) -> Result<(), DirectoryRefusal> {
+pub(super) fn check_verifiers(verifiers: &Verifiers) -> Result<(), DirectoryRefusal> {
     let refused = |what: &str| Err(DirectoryRefusal::Invalid(what.to_owned()));
     if !verifiers.argon2id.starts_with("$argon2id$") || verifiers.argon2id.len() > PHC_BYTES_MAX {
         return refused("a password is kept as an argon2id verifier in PHC string format");

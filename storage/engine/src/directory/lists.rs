@@ -52,12 +52,17 @@ pub(super) fn delete(tx: &mut Tx<'_>, address: &Address) -> Outcome {
     let Some(list) = get(&tx.view(), address)? else {
         return Err(DirectoryRefusal::NotFound(format!("list {address}")).into());
     };
-    remove_references(tx, &list);
-    addresses::free(tx, address);
-    let key = key(&tx.view(), address);
-    tx.delete(key);
+    remove(tx, &list);
     references::remove_references_to(tx, address)?;
     Ok(DirectoryReply::Done)
+}
+
+/// Removes the list's rows and its references to its members.
+pub(super) fn remove(tx: &mut Tx<'_>, list: &List) {
+    remove_references(tx, list);
+    addresses::free(tx, &list.address);
+    let key = key(&tx.view(), &list.address);
+    tx.delete(key);
 }
 
 /// Removes a member after its address was deleted.

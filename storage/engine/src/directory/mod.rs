@@ -31,6 +31,7 @@ mod policies;
 mod references;
 mod relays;
 mod resolve;
+mod source;
 mod sts;
 mod tls_reports;
 
@@ -86,7 +87,8 @@ pub(crate) fn apply(
                     | DirectoryCommand::SettleTlsReport { .. }
                     | DirectoryCommand::SendTlsReports { .. }
             );
-            if !of_strangers {
+            let is_silent = matches!(command, DirectoryCommand::Source(command) if !command.notifies());
+            if !of_strangers && !is_silent {
                 tx.touch(Topic::Directory);
             }
             Ok(reply)
@@ -104,6 +106,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
     let Some(cluster) = cluster::get(&tx.view())? else {
         return Err(DirectoryRefusal::NotInitialised.into());
     };
+    source::check_not_managed(&tx.view(), command)?;
     match command {
         C::Initialise { .. } => Err(DirectoryRefusal::AlreadyInitialised.into()),
         C::CreateDomain { tenant, name } => domains::create(tx, *tenant, name),
@@ -161,6 +164,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::UpdateNode(facts) => nodes::update(tx, facts),
         C::SetNodeState { name, state } => nodes::set_state(tx, name, *state),
         C::Lifecycle(command) => lifecycle::apply(tx, clock, command),
+        C::Source(command) => source::apply(tx, clock, command),
     }
 }
 
@@ -209,6 +213,7 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &DirectoryQuery) -> Result<Dire
         Q::JoinTokens => A::JoinTokens(nodes::tokens(view)?),
         Q::Lifecycle => A::Lifecycle(lifecycle::state(view)?),
         Q::EnrolmentSecrets => A::EnrolmentSecrets(lifecycle::secrets(view)?),
+        Q::Source(query) => A::Source(source::answer(view, query)?),
     })
 }
 

@@ -14,12 +14,17 @@ use super::{Outcome, accounts, domains};
 use crate::{
     EngineError,
     keys::{Fields, Key, Table},
+    level,
     tx::{ReadView, Tx},
 };
 
 /// Sets a policy, or without a value removes it, so that the value of the wider scope applies.
 pub(super) fn set(tx: &mut Tx<'_>, key: &str, scope: Scope, value: Option<&str>) -> Outcome {
-    let known = policy::find(key).ok_or_else(|| refused(PolicyError::Unknown(key.to_owned())))?;
+    // Below its level, replicas of an older release refuse the policy.
+    let level = level::level(&tx.view())?;
+    let known = policy::find(key)
+        .filter(|_| policy::level(key) <= level)
+        .ok_or_else(|| refused(PolicyError::Unknown(key.to_owned())))?;
     // A value may be removed even from a scope that the policy does not allow: the catalogue may have changed.
     if let Some(value) = value {
         known.check(scope, value).map_err(refused)?;

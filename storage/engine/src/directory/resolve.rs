@@ -7,6 +7,9 @@
 //! 3. the domain's catch-all;
 //! 4. for `postmaster` and `abuse` (RFC 5321 4.5.1, RFC 2142), the cluster's postmaster.
 //!
+//! Before that, second names of domains and `IMCEAEX-` addresses are replaced, and an address on Exchange resolves to
+//! itself as a [`ForwardingTarget`] ([`source::routing`]).
+//!
 //! The cluster's postmaster is the target of `postmaster@` the oldest domain, or else the oldest active account. Mail
 //! for `postmaster` and `abuse` is also sent there when the matching account is suspended: these two addresses are
 //! accepted as long as the cluster has an active account.
@@ -36,7 +39,7 @@ use securanet_model::{
 use super::{
     accounts,
     addresses::{self, AddressRow, Found},
-    aliases, cluster, domains, forwardings, lists, policies,
+    aliases, cluster, domains, forwardings, lists, policies, source,
 };
 use crate::{EngineError, keys::Table, tx::ReadView};
 
@@ -45,11 +48,15 @@ use crate::{EngineError, keys::Table, tx::ReadView};
 const STEPS_MAX: usize = GROUP_MEMBERS_MAX * (ALIAS_DEPTH_MAX + 1);
 
 /// Local parts that are always accepted in local domains.
-const ALWAYS_ACCEPTED: [&str; 2] = ["postmaster", "abuse"];
+pub(super) const ALWAYS_ACCEPTED: [&str; 2] = ["postmaster", "abuse"];
 
 /// Resolution of an address to the recipients of its mail.
 pub(super) fn resolve(view: &ReadView<'_>, address: &Address) -> Result<Resolution, EngineError> {
+    let address = &source::routing::real_address(view, address)?;
     let Some(domain) = domains::get(view, address.domain())? else { return Ok(Resolution::Foreign) };
+    if source::routing::is_relayed(view, address)? {
+        return Walk::new(view).relay(address);
+    }
     let own = resolve_own(view, &domain, address)?;
     let nobody = matches!(own, Resolution::Unknown | Resolution::Suspended);
     if !nobody || !ALWAYS_ACCEPTED.contains(&address.local_canonical().as_str()) {
@@ -159,7 +166,20 @@ impl<'a> Walk<'a> {
             AddressRow::Account(id) => self.account(id, path),
             AddressRow::Alias => self.alias(&found, path),
             AddressRow::List => self.list(&found, path),
+            AddressRow::Elsewhere => Ok(self.add_elsewhere(&found.address, path)?),
         }
+    }
+
+    /// The resolution of an address on Exchange.
+    fn relay(mut self, address: &Address) -> Result<Resolution, EngineError> {
+        self.add_elsewhere(address, Path::default())?;
+        Ok(self.resolution())
+    }
+
+    fn add_elsewhere(&mut self, address: &Address, path: Path) -> Result<(), EngineError> {
+        let by = if path.by.is_some() { path.by.clone() } else { self.sender(address)? };
+        self.add_target(address, &Path { by, ..path });
+        Ok(())
     }
 
     /// Whether an address is visited for the first time; an error when a limit is exceeded.
@@ -179,7 +199,11 @@ impl<'a> Walk<'a> {
         let account = accounts::get(self.view, id)?;
         let account =
             account.ok_or_else(|| EngineError::Inconsistent(format!("account {id} has an address but no row")))?;
-        if account.status != AccountStatus::Active {
+        let link = source::link_of(self.view, id)?;
+        if link.as_ref().is_some_and(|link| link.is_on_exchange) {
+            return Ok(self.add_elsewhere(&account.address, path)?);
+        }
+        if account.status != AccountStatus::Active || !source::receives_mail(self.view, &account, link.as_ref())? {
             self.suspended = true;
             return Ok(());
         }
@@ -235,10 +259,14 @@ impl<'a> Walk<'a> {
     }
 
     fn send_on(&mut self, target: &Address, path: &Path) -> Result<(), Stop> {
-        if !self.is_new(target, path)? {
-            return Ok(());
+        if self.is_new(target, path)? {
+            self.add_target(target, path);
         }
-        let Some(by) = path.by.clone() else { return Ok(()) };
+        Ok(())
+    }
+
+    fn add_target(&mut self, target: &Address, path: &Path) {
+        let Some(by) = path.by.clone() else { return };
         self.found.onward.push(ForwardingTarget {
             address: target.clone(),
             by: by.address,
@@ -247,7 +275,6 @@ impl<'a> Walk<'a> {
             through_list: path.list_owner.is_some(),
             list_owner: path.list_owner.clone(),
         });
-        Ok(())
     }
 
     /// An alias or a list as forwarder. It has no shard of its own, so a hash of its address chooses one.

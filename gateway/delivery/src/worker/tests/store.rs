@@ -24,6 +24,7 @@ use securanet_gateway::{
         outbound::{OutboundCommand, OutboundQuery, OutboundReply},
         policy,
         request::{Proposal, Topic},
+        source::{SourceAnswer, SourceQuery},
     },
     store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
 };
@@ -256,6 +257,9 @@ impl EngineStore {
                 DirectoryAnswer::Resolution(Resolution::Local(vec![local(address)].into()))
             }
             DirectoryQuery::Resolve(_) => DirectoryAnswer::Resolution(Resolution::Foreign),
+            DirectoryQuery::Source(SourceQuery::Routes(addresses)) => {
+                DirectoryAnswer::Source(SourceAnswer::Routes(vec![None; addresses.len()]))
+            }
             other => panic!("unexpected query: {other:?}"),
         }
     }

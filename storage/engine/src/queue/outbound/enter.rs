@@ -181,7 +181,12 @@ fn is_message_bounded(outbound: &Outbound) -> bool {
     let message_id = outbound.message_id.as_ref();
     let is_origin = match &outbound.origin {
         Origin::Relay(grant) => grant.len() <= TEXT_BYTES_MAX,
-        Origin::Account(_) | Origin::Report | Origin::Forward(_) | Origin::Local | Origin::TlsReport => true,
+        Origin::Account(_)
+        | Origin::Report
+        | Origin::Forward(_)
+        | Origin::Local
+        | Origin::TlsReport
+        | Origin::Elsewhere => true,
     };
     !outbound.recipients.is_empty()
         && outbound.recipients.iter().all(is_recipient)

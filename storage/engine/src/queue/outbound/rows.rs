@@ -338,6 +338,7 @@ impl Keys {
             Origin::Forward(address) => key.u8(4).address(address),
             Origin::Local => key.u8(5),
             Origin::TlsReport => key.u8(6),
+            Origin::Elsewhere => key.u8(7),
         }
     }
 

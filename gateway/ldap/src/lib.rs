@@ -1,0 +1,22 @@
+//! LDAP: checks passwords at sources (Active Directory, other LDAP servers) and synchronises their users and groups.
+//!
+//! It keeps LDAP out of the login code and the protocols, which use [`securanet_gateway::source::SourceClient`]. A source
+//! is unreliable and its data untrusted: each request has a deadline, each response has limits, and only TLS with the
+//! source's own CA is used.
+
+mod connection;
+mod diagnosis;
+mod entry;
+mod fault;
+pub mod fuzz;
+pub mod grammar;
+mod login;
+pub mod metric;
+mod outage;
+mod schema;
+mod servers;
+mod service;
+mod sync;
+
+pub use servers::ServiceLookup;
+pub use service::{Ldap, LdapSettings};

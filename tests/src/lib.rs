@@ -22,5 +22,6 @@ pub mod real_ports;
 pub mod release;
 pub mod sent_messages;
 pub mod server;
+pub mod sources;
 pub mod test_network;
 pub mod wall_clock;

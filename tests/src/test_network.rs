@@ -83,7 +83,7 @@ pub fn ip(words: &str) {
 
 /// Adds an address to the network.
 pub fn add_address(address: Ipv4Addr) {
-    ip(&format!("addr add {address}/32 dev lo"));
+    ip(&format!("addr replace {address}/32 dev lo"));
 }
 
 /// A zone of the DNS server.
@@ -244,6 +244,15 @@ impl Remote {
                 Running::start("postfix", folder, &[&format!("{at}:25"), &lines])
             }
         };
+        running.await_port(address, 25);
+        Self(running)
+    }
+
+    /// Starts Postfix on port 25 of an address, with these lines for `main.cf` and a folder that has `mail`.
+    #[must_use]
+    pub fn postfix_in(folder: TempDir, address: Ipv4Addr, lines: &str) -> Self {
+        add_address(address);
+        let mut running = Running::start("postfix", folder, &[&format!("{address}:25"), lines]);
         running.await_port(address, 25);
         Self(running)
     }

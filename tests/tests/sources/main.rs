@@ -1,0 +1,9 @@
+//! Coexistence with Active Directory, OpenLDAP and Exchange, against real servers; Postfix plays Exchange.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod exchange;
+mod gateway;
+mod login;
+mod outage;
+mod postfix;
+mod sync;

@@ -15,6 +15,8 @@ page!(install, "install.md");
 page!(first_domain, "first_domain.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
+page!(sources, "sources.md");
+page!(exchange, "exchange.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");
 page!(enrolment, "enrolment.md");
@@ -75,4 +77,5 @@ pub mod adr {
     page!(adr_0030_levels_for_upgrades, "adr/0030-levels-for-upgrades.md");
     page!(adr_0031_nodes_manage_their_membership, "adr/0031-nodes-manage-their-membership.md");
     page!(adr_0032_gateways_cache_message_lists, "adr/0032-gateways-cache-message-lists.md");
+    page!(adr_0033_sources_are_copied_into_the_directory, "adr/0033-sources-are-copied-into-the-directory.md");
 }

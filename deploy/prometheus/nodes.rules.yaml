@@ -57,3 +57,19 @@ groups:
           summary: "{{ $labels.instance }}: the new certificate of listener {{ $labels.listener }} cannot be used; the old one is still in use"
           action: "The log line `certificates not reloaded` has the reason."
           runbook: install.md#certificates
+      - alert: SecuranetSourceFailing
+        expr: max by (instance, source) (securanet_source_failing) == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} cannot check passwords at source {{ $labels.source }}: only users with a recent login can log in"
+          action: "`securanet source test` names the step that fails. Restore the directory servers, or the network to them."
+          runbook: sources.md#outages
+      - alert: SecuranetSourceSyncFailing
+        expr: max by (source) (securanet_source_sync_failing) == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "source {{ $labels.source }} is not synchronised: new, changed and disabled users are not noticed"
+          action: "`securanet status` shows the reason and its remedy."
+          runbook: sources.md#removals-and-conflicts

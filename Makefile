@@ -52,6 +52,8 @@ release: build-deps ## Build the server as it is to be installed
 sites: build ## Start a cluster in three sites on loopback, with links that can be cut and nodes that can be killed
 	@cargo run --locked --quiet -p securanet-tests --bin sites
 
+# Without line numbers, backtraces only hide the message of a failure.
+test: export RUST_BACKTRACE := 0
 test: build-deps test-deps format-check rocksdb lint docs ## Install what the tests need and run them all, cheapest first
 	@.ci/step "Build the server and its tests" cargo build --locked --workspace $(TESTED)
 	@.ci/step "Build the previous release, for upgrade tests" .ci/release

@@ -52,6 +52,8 @@ pub(crate) struct Installation {
     pub(crate) folder: PathBuf,
     sent: SentMessages,
     numbers: AtomicUsize,
+    /// Raised before and after stores are killed, so it is odd meanwhile.
+    kills: AtomicUsize,
 }
 
 impl Installation {
@@ -59,7 +61,8 @@ impl Installation {
     pub(crate) fn new(runner: &Arc<Runner>, options: &[&str]) -> anyhow::Result<Self> {
         let folder = runner.folder.join("mail");
         configure(&folder, options)?;
-        let new = Self { runner: runner.clone(), folder, sent: SentMessages::default(), numbers: AtomicUsize::new(0) };
+        let (sent, numbers, kills) = Default::default();
+        let new = Self { runner: runner.clone(), folder, sent, numbers, kills };
         new.edit(GATEWAY_FILE, "name = \"imap\"", "name = \"imap\"\ntrusted_networks = [\"10.0.0.0/8\"]")?;
         Ok(new)
     }
@@ -127,21 +130,29 @@ impl Installation {
     pub(crate) fn kill(&self, stores: &[&str]) -> anyhow::Result<()> {
         self.runner.hold(stores);
         let pods = || stores.iter().flat_map(|store| self.runner.pods(store));
+        self.kills.fetch_add(1, Ordering::SeqCst);
         pods().for_each(|pod| pod.delete_within(Duration::ZERO));
-        self.runner.wait(&format!("{stores:?} are gone"), || pods().count() == 0)
+        self.runner.wait(&format!("{stores:?} are gone"), || pods().count() == 0)?;
+        self.kills.fetch_add(1, Ordering::SeqCst);
+        Ok(())
     }
 
     pub(crate) fn empty_volumes(&self, stores: &[&str]) -> anyhow::Result<()> {
         stores.iter().try_for_each(|store| Ok(fs::remove_dir_all(self.runner.volume("data", store))?))
     }
 
-    /// Sends a message on a new connection; anything but its acceptance is an error. Returns the time that it took.
+    /// Sends a message on a new connection, and returns the time that it took. It must be accepted, unless a store is
+    /// killed meanwhile: the gateway has no copy of what it has passed to that store.
     pub(crate) fn send(&self) -> anyhow::Result<Duration> {
         let (id, start) = (format!("{}@remote.example", self.numbers.fetch_add(1, Ordering::SeqCst)), Instant::now());
+        let kills = self.kills.load(Ordering::SeqCst);
         self.sent.attempt(&id);
         let mut smtp =
             Dialogue::smtp(self.runner.address(CLUSTER, "mail", 25), "EHLO").context("SMTP connection refused")?;
         let reply = smtp.deliver("s@remote.example", &["ann"], &message(&id))?;
+        if reply.starts_with("451") && (kills % 2 == 1 || kills != self.kills.load(Ordering::SeqCst)) {
+            return Ok(start.elapsed());
+        }
         ensure!(reply.starts_with("250"), "{reply}");
         self.sent.acknowledge(&id);
         Ok(start.elapsed())

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod exchange;
+mod faulty_server;
 mod gateway;
 mod login;
 mod outage;

@@ -202,8 +202,10 @@ fn another_gateway_continues_without_dirsync_and_applies_nothing_twice() {
         nodes.swap(0, holder);
         let [holder, other, third] = &mut nodes;
         holder.kill();
+        let killed = Instant::now();
         controller.set(&user_dn(2), &[("proxyAddresses", "SMTP:user2@corp.example|smtp:one@corp.example")])?;
         await_address(other, "one@corp.example")?;
+        println!("another gateway has applied a change after {:?}", killed.elapsed());
         controller.set(&user_dn(4), &[("userAccountControl", "514")])?;
         await_state(other, &user(4), "disabled")?;
         let runs = || {

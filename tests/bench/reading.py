@@ -164,7 +164,7 @@ def in_turns(operations, rounds, repetitions):
 
 
 def idle_sessions_bytes(server, mailbox, count, new_message=None):
-    """Memory that idle sessions add to a server that has just started; optionally after all were notified of a message."""
+    """Memory of a server after its start and with idle sessions; optionally after all were notified of a message."""
     restart(server)
     first = Imap(server, USER)
     before = server.memory_bytes()
@@ -175,10 +175,10 @@ def idle_sessions_bytes(server, mailbox, count, new_message=None):
         first.append(mailbox, [new_message])
         for client in clients:
             client.until(b" EXISTS")
-    used = server.memory_bytes() - before
+    after = server.memory_bytes()
     for client in [first, *clients]:
         client.socket.close()
-    return used
+    return before, after
 
 
 def row(name, unit, first, second):
@@ -192,7 +192,7 @@ def beside_dovecot(both, messages, rounds):
         row(name, "ms", *in_turns([lambda reader=reader: operation(reader) for reader in readers], rounds, repetitions))
     del readers
     used = [idle_sessions_bytes(server, "INBOX", IDLE_CONNECTIONS) for server in both]
-    row("memory of an idle connection", "KiB", *(each / IDLE_CONNECTIONS / 1024 for each in used))
+    row("memory of an idle connection", "KiB", *((after - before) / IDLE_CONNECTIONS / 1024 for before, after in used))
 
 
 def large_mailboxes(server, messages, rounds):
@@ -220,8 +220,10 @@ def large_mailboxes(server, messages, rounds):
 def shared_lists(server, where, messages):
     for name, new_message in ((f"{where}, {SHARING_SESSIONS:,} sessions: {10 * len(messages):,} messages, none", None),
                               ("the same after a new message", messages[1])):
-        used = [idle_sessions_bytes(server, mailbox, SHARING_SESSIONS, new_message) for mailbox in ("x10", "Empty")]
-        row(name, "MiB", *(each / 2**20 for each in used))
+        # Totals, because the memory before the sessions may or may not include the 19 MiB that the first login has freed.
+        totals = [[idle_sessions_bytes(server, mailbox, SHARING_SESSIONS, new_message)[1] for _ in range(3)]
+                  for mailbox in ("x10", "Empty")]
+        row(name, "MiB", *(statistics.median(each) / 2**20 for each in totals))
 
 
 def main():

@@ -1,9 +1,11 @@
 //! The message lists of a gateway: reads them, keeps them current, and drops the least recently used ones.
 
+use std::{collections::HashMap, hash::BuildHasher};
+
 use lru::LruCache;
 use parking_lot::Mutex;
 use securanet_model::{
-    MailboxId, ModSeq, StoreError,
+    MailboxId, MailboxName, ModSeq, StoreError,
     account::{AccountAnswer, AccountQuery, AccountRef, AccountRefusal, Changes, MailboxInfo, PageQuery, UidSet},
 };
 
@@ -36,16 +38,46 @@ pub struct MessageLists {
 }
 
 struct Cached {
-    lists: LruCache<Key, MessageList>,
+    lists: LruCache<Key, (MessageList, NameHash)>,
+    /// The mailbox that had a name when its list was cached. Only a hint: the store's response has the current name.
+    names: HashMap<NameHash, MailboxId>,
     size_bytes: usize,
 }
+
+/// Hash of an account and a mailbox name.
+type NameHash = u64;
 
 impl MessageLists {
     /// An empty cache. A list that is larger than the limit is read each time.
     #[must_use]
     pub fn new(size_bytes_max: usize) -> Self {
-        let cached = Mutex::new(Cached { lists: LruCache::unbounded(), size_bytes: 0 });
+        let cached = Mutex::new(Cached { lists: LruCache::unbounded(), names: HashMap::new(), size_bytes: 0 });
         Self { size_bytes_max, cached, reading: KeyedSemaphore::new(1) }
+    }
+
+    /// The messages and the row of a mailbox whose list is cached, in one query. `None`: use [`Self::open`].
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn reopen(
+        &self,
+        store: &StoreClient,
+        place: AccountLocation,
+        name: &MailboxName,
+    ) -> Result<Option<(MessageList, MailboxInfo)>, StoreError> {
+        let Some((mailbox, list)) = self.cached.lock().by_name(place.account, name) else { return Ok(None) };
+        let changes = match store.changes(place, mailbox, list.version.modseq).await {
+            Ok(Some(changes)) if changes.mailbox.name == *name && list.version.modseq >= changes.mailbox.horizon => {
+                changes
+            }
+            Ok(_) | Err(OpenError::Refused(_)) => return Ok(None),
+            Err(OpenError::Store(error)) => return Err(error),
+        };
+        if list.is_at(Version::of(&changes.mailbox)) {
+            metric::message_list_opened("unchanged");
+            return Ok(Some((list, changes.mailbox)));
+        }
+        Ok(self.update(place.account, list, changes))
     }
 
     /// The messages of a mailbox whose row the caller has just read, and the row that belongs to them: the same one or
@@ -74,7 +106,7 @@ impl MessageLists {
         let list = read(store, place, &mailbox).await?;
         metric::message_list_opened("read");
         // It also replaces a list with a higher mod-sequence, which is left if the store was restored from a backup.
-        self.cached.lock().insert(key, &list, self.size_bytes_max);
+        self.cached.lock().insert(place.account, &mailbox, &list, self.size_bytes_max);
         Ok((list, mailbox))
     }
 
@@ -89,7 +121,7 @@ impl MessageLists {
         let key = (account, changes.mailbox.id);
         let is_continued = |list: &MessageList| (since..changes.mailbox.highest_modseq).contains(&list.version.modseq);
         if let Some(list) = self.get(key).filter(is_continued).and_then(|list| list.updated(changes)) {
-            self.publish(key, list);
+            self.publish(account, &changes.mailbox, list);
         }
     }
 
@@ -109,41 +141,61 @@ impl MessageLists {
         if list.version.uid_validity != mailbox.uid_validity || list.version.modseq < mailbox.horizon {
             return Ok(None);
         }
-        let Some(changes) = store.changes(place, mailbox.id, list.version.modseq).await? else { return Ok(None) };
-        let Some(list) = list.updated(&changes) else { return Ok(None) };
+        let changes = store.changes(place, mailbox.id, list.version.modseq).await?;
+        Ok(changes.and_then(|changes| self.update(place.account, list, changes)))
+    }
+
+    fn update(&self, account: AccountRef, list: MessageList, changes: Changes) -> Option<(MessageList, MailboxInfo)> {
+        let list = list.updated(&changes)?;
         metric::message_list_opened("updated");
-        Ok(Some((self.publish((place.account, mailbox.id), list), changes.mailbox)))
+        Some((self.publish(account, &changes.mailbox, list), changes.mailbox))
     }
 
     /// Caches an updated list, unless another session was faster. Returns the copy of it that sessions share.
-    fn publish(&self, key: Key, list: MessageList) -> MessageList {
+    fn publish(&self, account: AccountRef, mailbox: &MailboxInfo, list: MessageList) -> MessageList {
         let mut cached = self.cached.lock();
-        match cached.lists.peek(&key) {
+        match cached.lists.peek(&(account, mailbox.id)).map(|(other, _)| other) {
             Some(other) if other.is_at(list.version) => return other.clone(),
             Some(other) if other.version.modseq > list.version.modseq => {}
-            _ => cached.insert(key, &list, self.size_bytes_max),
+            _ => cached.insert(account, mailbox, &list, self.size_bytes_max),
         }
         list
     }
 
     fn get(&self, key: Key) -> Option<MessageList> {
-        self.cached.lock().lists.get(&key).cloned()
+        self.cached.lock().lists.get(&key).map(|(list, _)| list.clone())
     }
 }
 
 impl Cached {
-    fn insert(&mut self, key: Key, list: &MessageList, size_bytes_max: usize) {
-        self.size_bytes -= self.lists.pop(&key).map_or(0, |old| old.size_bytes());
+    fn by_name(&mut self, account: AccountRef, name: &MailboxName) -> Option<(MailboxId, MessageList)> {
+        let mailbox = *self.names.get(&self.names.hasher().hash_one((account, name)))?;
+        self.lists.get(&(account, mailbox)).map(|(list, _)| (mailbox, list.clone()))
+    }
+
+    fn insert(&mut self, account: AccountRef, mailbox: &MailboxInfo, list: &MessageList, size_bytes_max: usize) {
+        if let Some(old) = self.lists.pop_entry(&(account, mailbox.id)) {
+            self.forget(&old);
+        }
         if list.size_bytes() <= size_bytes_max {
+            let name = self.names.hasher().hash_one((account, &mailbox.name));
             self.size_bytes += list.size_bytes();
-            self.lists.put(key, list.clone());
+            self.lists.put((account, mailbox.id), (list.clone(), name));
+            self.names.insert(name, mailbox.id);
         }
         while self.size_bytes > size_bytes_max
-            && let Some((_, oldest)) = self.lists.pop_lru()
+            && let Some(oldest) = self.lists.pop_lru()
         {
-            self.size_bytes -= oldest.size_bytes();
+            self.forget(&oldest);
         }
         metric::message_lists_size(self.size_bytes);
+    }
+
+    fn forget(&mut self, ((_, mailbox), (list, name)): &(Key, (MessageList, NameHash))) {
+        self.size_bytes -= list.size_bytes();
+        if self.names.get(name) == Some(mailbox) {
+            self.names.remove(name);
+        }
     }
 }
 

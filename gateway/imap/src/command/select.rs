@@ -1,8 +1,11 @@
 //! SELECT and EXAMINE (RFC 9051 6.3.2 and 6.3.3, RFC 7162 3.2.5, RFC 8474 4.1).
 
-use securanet_gateway::model::{
-    ModSeq,
-    account::{MailboxInfo, MessageState, UidSet},
+use securanet_gateway::{
+    message_list::{MessageList, MessageLists},
+    model::{
+        MailboxName, ModSeq,
+        account::{MailboxInfo, MessageState, UidSet},
+    },
 };
 
 use crate::{
@@ -45,10 +48,7 @@ async fn open(session: &mut Session, account: &Account, select: &Select) -> Resu
     let name = select.mailbox.name(session.out.enabled.utf8)?;
     // The mailbox must include everything that was acknowledged before.
     account.store.refresh();
-    let Some(info) = account.mailbox(&name).await? else {
-        return Err(Tagged::no("Mailbox doesn't exist").code(Code::NON_EXISTENT).into());
-    };
-    let (list, info) = session.service.lists.open(&account.store, account.login.place, info).await?;
+    let (list, info) = list_messages(&session.service.lists, account, &name).await?;
     let mut view = View::new(&info, list.uids().clone(), select.read_only);
     let first_unseen = list.first_unseen().and_then(|uid| view.sequence(uid));
     drop(list);
@@ -65,6 +65,20 @@ async fn open(session: &mut Session, account: &Account, select: &Select) -> Resu
         Tagged::ok("Select completed").code(Code::READ_WRITE)
     };
     Ok((view, tagged))
+}
+
+async fn list_messages(
+    lists: &MessageLists,
+    account: &Account,
+    name: &MailboxName,
+) -> Result<(MessageList, MailboxInfo), CommandError> {
+    if let Some(opened) = lists.reopen(&account.store, account.login.place, name).await? {
+        return Ok(opened);
+    }
+    let Some(info) = account.mailbox(name).await? else {
+        return Err(Tagged::no("Mailbox doesn't exist").code(Code::NON_EXISTENT).into());
+    };
+    Ok(lists.open(&account.store, account.login.place, info).await?)
 }
 
 fn describe(session: &mut Session, account: &Account, info: &MailboxInfo, view: &View, first_unseen: Option<u32>) {

@@ -57,7 +57,9 @@ pub(super) fn answer(view: &ReadView<'_>, keys: AccountKeys, query: &PageQuery) 
     let mut size = Size::default();
     match query {
         PageQuery::States { mailbox, uids } => {
-            let mut states = Vec::new();
+            // A vector that grows to this size leaves megabytes of unused blocks in the allocator of each thread.
+            let rows_max = usize::try_from(uids.count()).unwrap_or(usize::MAX);
+            let mut states = Vec::with_capacity(rows_max.min(PAGE_SIZE_BYTES_MAX / ROW_SIZE_BYTES));
             visit(view, keys, *mailbox, uids, |uid, instance| {
                 let state = state(uid, instance);
                 size.add_state(&state);
@@ -103,8 +105,11 @@ fn visit(
 fn changes(view: &ReadView<'_>, keys: AccountKeys, mailbox: MailboxId, since: ModSeq) -> Step<AccountAnswer> {
     const TOO_MANY: AccountRefusal = AccountRefusal::TooMany((PAGE_SIZE_BYTES_MAX / ROW_SIZE_BYTES) as u64);
     let info = info::of(view, keys, mailbox)?.ok_or(AccountRefusal::NoMailbox)?;
-    let mut size = Size::default();
     let mut messages = Vec::new();
+    if since >= info.highest_modseq.max(info.horizon) {
+        return Ok(AccountAnswer::Changes(Box::new(Changes { mailbox: info, messages, vanished: UidSet::default() })));
+    }
+    let mut size = Size::default();
     let range = keys.after(Table::InstanceByModSeq, mailbox, since);
     view.visit(&range, Direction::Forward, |mut fields, _| {
         let (_account, _mailbox, _modseq) = (fields.u64()?, fields.u32()?, fields.u64()?);

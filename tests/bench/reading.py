@@ -218,9 +218,10 @@ def large_mailboxes(server, messages, rounds):
 
 
 def shared_lists(server, where, messages):
+    # Otherwise the allocator may or may not still have the 19 MiB with which the first login has hashed its password.
+    os.environ["MIMALLOC_PURGE_DELAY"] = "0"
     for name, new_message in ((f"{where}, {SHARING_SESSIONS:,} sessions: {10 * len(messages):,} messages, none", None),
                               ("the same after a new message", messages[1])):
-        # Totals, because the memory before the sessions may or may not include the 19 MiB that the first login has freed.
         totals = [[idle_sessions_bytes(server, mailbox, SHARING_SESSIONS, new_message)[1] for _ in range(3)]
                   for mailbox in ("x10", "Empty")]
         row(name, "MiB", *(statistics.median(each) / 2**20 for each in totals))

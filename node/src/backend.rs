@@ -9,7 +9,14 @@ use std::{
 use anyhow::{Context, bail};
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::Node;
-use securanet_gateway::{client::StoreClient, connection::Shutdown, link::Link, remote::RemoteStore};
+use securanet_gateway::{
+    client::StoreClient,
+    connection::Shutdown,
+    contacts::{self, AddressBooks},
+    link::Link,
+    model::GroupId,
+    remote::RemoteStore,
+};
 use tokio::{
     task::{JoinHandle, JoinSet},
     time::timeout,
@@ -111,6 +118,18 @@ impl Backend {
             Self::Local(local) => local.member.as_ref().map(|member| member.homes()),
             Self::Remote(remote) => Some(remote.homes.clone()),
         }
+    }
+
+    /// Keeps local accounts and lists in the company address list while this store leads the directory group.
+    pub(crate) fn list_local_accounts(&self, books: &Arc<AddressBooks>, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
+        let Self::Local(local) = self else { return };
+        let (groups, books, draining) = (local.groups.clone(), books.clone(), shutdown.draining());
+        tasks.spawn(async move {
+            tokio::select! {
+                () = draining => {}
+                () = contacts::local::follow(&books, || groups.is_leader(GroupId::DIRECTORY)) => {}
+            }
+        });
     }
 
     /// A client of the store for the protocols.

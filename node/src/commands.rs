@@ -93,6 +93,7 @@ pub(crate) async fn domain(api: &AdminApi, action: Domain) -> Done {
             let made = api.json(Method::POST, "/v1/domains", Some(json!({ "name": name }))).await?;
             say!("domain {} added", text(&made["name"]));
         }
+        Domain::Dns { .. } => bail!("`securanet domain dns` needs the configuration file"),
         Domain::List => {
             let columns = [
                 ("domain", "name"),
@@ -166,6 +167,10 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> Done {
         }
         Account::Suspend { address } => suspend(api, &address, true).await?,
         Account::Resume { address } => suspend(api, &address, false).await?,
+        Account::Set { address, name } => {
+            api.json(Method::PATCH, &account_path(&address), Some(json!({ "display_name": name }))).await?;
+            say!("name of {address} set");
+        }
         Account::Quota { address, quota: limits } => {
             let change = json!({ "quota": quota(&limits) });
             api.json(Method::PATCH, &account_path(&address), Some(change)).await?;

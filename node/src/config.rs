@@ -202,6 +202,10 @@ pub(crate) enum ListenerProtocol {
     Imap,
     /// POP3.
     Pop3,
+    /// HTTPS for CardDAV and the automatic set-up of mail programs; its TLS is implicit unless it is `none`.
+    Https,
+    /// LDAP for searches in the address books.
+    Ldap,
 }
 
 /// TLS mode of a listener.
@@ -240,6 +244,9 @@ pub(crate) struct Listener {
     pub(crate) protocol: ListenerProtocol,
     /// Its address; with port 0 the system chooses the port.
     pub(crate) address: SocketAddr,
+    /// The name by which clients reach it, as `host` or `host:port`, for their automatic set-up and for `securanet domain
+    /// dns`. Set it behind a load balancer. Default: `hostname` and the port of `address`.
+    pub(crate) advertise: Option<String>,
     /// Its TLS mode.
     #[serde(default)]
     pub(crate) tls: Tls,
@@ -295,9 +302,7 @@ impl Listener {
         self.connections_per_address_max.unwrap_or(match self.protocol {
             ListenerProtocol::Lmtp => self.connections_max,
             ListenerProtocol::Smtp => half.min(SERVER_CONNECTIONS_MAX),
-            ListenerProtocol::Submission | ListenerProtocol::Imap | ListenerProtocol::Pop3 => {
-                half.min(OFFICE_CONNECTIONS_MAX)
-            }
+            _ => half.min(OFFICE_CONNECTIONS_MAX),
         })
     }
 
@@ -305,9 +310,7 @@ impl Listener {
     pub(crate) fn unauthenticated_max(&self) -> usize {
         match self.protocol {
             ListenerProtocol::Smtp | ListenerProtocol::Lmtp => usize::MAX,
-            ListenerProtocol::Submission | ListenerProtocol::Imap | ListenerProtocol::Pop3 => {
-                self.unauthenticated_per_address_max
-            }
+            _ => self.unauthenticated_per_address_max,
         }
     }
 }
@@ -379,7 +382,12 @@ impl Config {
         if let Err(InvalidValue { key, problem, remedy }) = secrets::read(&mut config.delivery.routing) {
             return Err(ConfigError::Value { path: path.to_owned(), key: format!("delivery.{key}"), problem, remedy });
         }
-        config.listener.iter_mut().for_each(|listener| listener.proxy_networks.extend(&config.proxy_networks));
+        for listener in &mut config.listener {
+            listener.proxy_networks.extend(&config.proxy_networks);
+            if (listener.protocol, listener.tls) == (ListenerProtocol::Https, Tls::Starttls) {
+                listener.tls = Tls::Implicit;
+            }
+        }
         config.delivery.set_hostname(&config.hostname);
         let is_mx = |listener: &&Listener| listener.protocol == ListenerProtocol::Smtp;
         config.delivery.add_own_addresses(config.listener.iter().filter(is_mx).map(|listener| listener.address.ip()));

@@ -9,6 +9,7 @@ mod cli;
 mod cluster;
 mod commands;
 mod config;
+mod contact;
 mod cpu;
 mod damage;
 mod delivery;
@@ -16,12 +17,15 @@ mod demo;
 mod digest;
 mod disk;
 mod dkim;
+mod domain_records;
+mod endpoints;
 mod enrolment;
 mod environment;
 mod folder_names;
 mod forward;
 mod gateway_node;
 mod init;
+mod listeners;
 mod local_store;
 mod local_submission;
 mod maildir;
@@ -167,6 +171,10 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
             enrolment::command::run(&AdminApi::of_node(&target.config)?, action).await
         }
         Command::Preflight { level, target } => preflight::preflight(&AdminApi::of_node(&target.config)?, level).await,
+        Command::Domain { action: cli::Domain::Dns { name }, target } => {
+            domain_records::print(&target.config, &name).await
+        }
+        Command::Contact { action, target } => contact::run(&AdminApi::of_node(&target.config)?, action).await,
         Command::Domain { action, target } => commands::domain(&AdminApi::of_node(&target.config)?, action).await,
         Command::TlsReport { action, target } => {
             tls_report::tls_report(&AdminApi::of_node(&target.config)?, action).await

@@ -9,28 +9,22 @@ use anyhow::Context;
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::{Hosts, Node, Token};
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{DrainHandle, Protocol, Shutdown},
-    listener::{self, ConnectionLimit, Listener, ListenerSettings},
-    login::{Authenticator, LoginSettings, password::Password},
+    connection::{DrainHandle, Shutdown},
+    contacts::AddressBooks,
+    login::password::Password,
     model::DomainName,
     source::Sources,
-    tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
 };
-use securanet_imap::{Imap, ImapSettings};
-use securanet_pop3::Pop3;
-use securanet_smtp::{Service, Smtp, SmtpSettings};
 use tokio::task::JoinSet;
 
 use crate::{
     addresses,
     backend::Backend,
     cluster::join::Files,
-    config::{self, BareNewline, Config, ListenerProtocol, Tls},
+    config::Config,
     enrolment,
     environment::Override,
-    local_submission::LocalSubmission,
-    open_files, permissions, probes,
+    listeners, permissions, probes,
     replace::{Readers, replace},
     report, self_signed,
     shutdown::{Running, StopSignals},
@@ -68,7 +62,7 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<()> {
 
 /// Checks of `check-config` beyond the syntax: certificates must load.
 pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
-    config.listener.iter().try_for_each(|listener| tls_of(config, listener).map(drop))?;
+    config.listener.iter().try_for_each(|listener| listeners::tls_of(config, listener).map(drop))?;
     if let Some(cluster) = &config.cluster {
         let files = Files::in_directory(&cluster.folder(config)?);
         if files.has_certificate() {
@@ -97,9 +91,11 @@ async fn start(
     let mut tasks = JoinSet::new();
     let backend = Backend::open(&config, startup, &shutdown, &mut tasks).await?;
     let client = backend.client();
-    let sources = source::start::sources(&config, &client, &shutdown, &mut tasks);
+    let books = AddressBooks::new(client.clone());
+    backend.list_local_accounts(&books, &shutdown, &mut tasks);
+    let sources = source::start::sources(&config, &books, &shutdown, &mut tasks);
     if config.is_gateway() {
-        bound.extend(listeners(&config, (&client, &sources), &shutdown, &mut tasks).await?);
+        bound.extend(listeners::open(&config, (&books, &sources), &shutdown, &mut tasks)?);
         if config.delivery.enabled {
             let outbound = config.delivery.worker(&config.hostname, client.clone(), backend.homes())?;
             tasks.spawn(outbound.run(shutdown.clone()));
@@ -107,7 +103,7 @@ async fn start(
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
     let node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
-    let admin = admin(&config, (client, sources), node.clone(), &shutdown, &mut tasks).await?;
+    let admin = admin(&config, (books, sources), node.clone(), &shutdown, &mut tasks).await?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
@@ -124,6 +120,7 @@ fn describe_metrics() {
     securanet_pop3::describe();
     securanet_raft::metric::describe();
     securanet_smtp::metric::describe();
+    securanet_web::metric::describe();
     report::describe();
     survey::describe();
     transit::describe();
@@ -149,100 +146,6 @@ async fn upkeep(metrics: PrometheusHandle, shutdown: Shutdown) {
     }
 }
 
-fn tls_of(config: &Config, listener: &config::Listener) -> anyhow::Result<Option<Arc<TlsSettings>>> {
-    if listener.tls == Tls::None {
-        return Ok(None);
-    }
-    let chosen = |name: &String| listener.certificates.is_empty() || listener.certificates.contains(name);
-    let files = config.certificate.iter().filter(|certificate| chosen(&certificate.name));
-    let files = files.map(|certificate| CertificateFiles {
-        certificate: certificate.certificate_file.clone(),
-        key: certificate.key_file.clone(),
-        names: Vec::new(),
-    });
-    let clients =
-        if listener.client_certificates { ClientCertificates::Requested } else { ClientCertificates::Ignored };
-    Ok(Some(TlsSettings::load(&listener.name, files.collect(), clients)?))
-}
-
-fn listener_settings(listener: &config::Listener) -> ListenerSettings {
-    let meaning = |bare: BareNewline| match bare {
-        BareNewline::Normalise => listener::BareNewline::Normalise,
-        BareNewline::Reject => listener::BareNewline::Reject,
-    };
-    let other = match listener.bare_newline {
-        BareNewline::Normalise => BareNewline::Reject,
-        BareNewline::Reject => BareNewline::Normalise,
-    };
-    ListenerSettings {
-        implicit_tls: listener.tls == Tls::Implicit,
-        proxy_networks: listener.proxy_networks.clone(),
-        trusted_networks: listener.trusted_networks.clone(),
-        connections_max: listener.connections_max,
-        connections_per_address_max: listener.per_address_max(),
-        unauthenticated_per_address_max: listener.unauthenticated_max(),
-        bare_newline: meaning(listener.bare_newline),
-        bare_newline_networks: listener
-            .bare_newline_exceptions
-            .iter()
-            .map(|network| (*network, meaning(other)))
-            .collect(),
-        ..ListenerSettings::new(&listener.name, listener.address)
-    }
-}
-
-async fn listeners(
-    config: &Config,
-    (client, sources): (&StoreClient, &Sources),
-    shutdown: &Shutdown,
-    tasks: &mut JoinSet<()>,
-) -> anyhow::Result<Vec<(String, SocketAddr)>> {
-    let smtp = |service: Service| SmtpSettings {
-        service,
-        message_size_bytes_max: config.store.message_size_bytes_max,
-        ..SmtpSettings::new(config.hostname.clone())
-    };
-    let authenticator = Authenticator::with_sources(client.clone(), LoginSettings::default(), Some(sources.clone()))?;
-    let mx: Arc<dyn Protocol> =
-        Arc::new(Smtp::new(client.clone(), smtp(Service::Exchange)).with_sources(sources.clone()));
-    let lmtp: Arc<dyn Protocol> =
-        Arc::new(Smtp::new(client.clone(), smtp(Service::Lmtp)).with_sources(sources.clone()));
-    let submission = Smtp::submission(client.clone(), authenticator.clone(), smtp(Service::Submission));
-    let submission = Arc::new(submission.with_sources(sources.clone()));
-    if let Some(path) = &config.sendmail_socket {
-        let (client, hostname, shutdown) = (client.clone(), config.hostname.clone(), shutdown.clone());
-        let local = LocalSubmission { smtp: submission.clone(), client, hostname, shutdown };
-        tasks.spawn(local.serve(path.clone()));
-    }
-    let submission: Arc<dyn Protocol> = submission;
-    let imap_settings = ImapSettings {
-        message_size_bytes_max: config.store.message_size_bytes_max,
-        message_list_cache_bytes: config.imap.message_list_cache_bytes,
-        ..ImapSettings::default()
-    };
-    let imap: Arc<dyn Protocol> = Arc::new(Imap::new(client.clone(), authenticator.clone(), imap_settings));
-    let pop3: Arc<dyn Protocol> = Pop3::new(client.clone(), authenticator);
-    let limit = ConnectionLimit::new(open_files::connections_max());
-    let mut bound = Vec::new();
-    let mut certificates = Vec::new();
-    for listener in &config.listener {
-        let protocol = match listener.protocol {
-            ListenerProtocol::Smtp => mx.clone(),
-            ListenerProtocol::Lmtp => lmtp.clone(),
-            ListenerProtocol::Submission => submission.clone(),
-            ListenerProtocol::Imap => imap.clone(),
-            ListenerProtocol::Pop3 => pop3.clone(),
-        };
-        let tls = tls_of(config, listener)?;
-        certificates.extend(tls.clone());
-        let open = Listener::bind(listener_settings(listener), tls, protocol, shutdown.clone())?.within(&limit);
-        bound.push((listener.name.clone(), open.local_address()));
-        tasks.spawn(open.serve());
-    }
-    tasks.spawn(tls::watch(certificates, shutdown.clone()));
-    Ok(bound)
-}
-
 fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
     if !file.exists() {
         let secret = Password::generate()?;
@@ -257,7 +160,7 @@ fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
 
 async fn admin(
     config: &Config,
-    (client, sources): (StoreClient, Sources),
+    (books, sources): (Arc<AddressBooks>, Sources),
     node: Arc<dyn Node>,
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,
@@ -268,8 +171,7 @@ async fn admin(
         .with_context(|| format!("cannot listen on admin.address {}: choose another one", config.admin.address))?;
     let address = socket.local_addr()?;
     let names = config.admin.hosts.iter().chain([&config.hostname]).map(DomainName::as_str);
-    let router =
-        securanet_admin::router_with_sources(client, node, token, Hosts::new(names, address.ip()), Some(sources));
+    let router = securanet_admin::router_with_books(books, node, token, Hosts::new(names, address.ip()), Some(sources));
     let shutdown = shutdown.clone();
     tasks.spawn(async move {
         if let Err(error) = securanet_admin::serve(socket, router, shutdown).await {

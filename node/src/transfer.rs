@@ -4,6 +4,7 @@
 //! missing. An export skips messages that are in the Maildir already.
 
 mod account;
+mod books;
 mod content;
 mod export;
 pub(crate) mod flags;
@@ -30,7 +31,8 @@ fn progress(total: u64, what: &str) -> anyhow::Result<ProgressBar> {
 
 /// `securanet import`
 pub(crate) async fn import(import: Import) -> anyhow::Result<()> {
-    let account = Account::new(AdminApi::of_node(&import.target.config)?, &import.address);
+    let api = AdminApi::of_node(&import.target.config)?;
+    let account = Account::new(api.clone(), &import.address);
     let _lock = state::lock(&import.address)?;
     let mut target = Target::open(account).await?;
     let done = match (&import.source, &import.server.imap) {
@@ -43,5 +45,9 @@ pub(crate) async fn import(import: Import) -> anyhow::Result<()> {
     }
     // Also when the import ends early, the user sees what was done.
     let printed = target.summary.print();
-    done.and(printed)
+    done?;
+    if let Some(source) = &import.source {
+        books::import(&api, &import.address, source).await?;
+    }
+    printed
 }

@@ -12,9 +12,11 @@ use securanet_kv::{Direction, KeyRange, KvError, Read, Visit};
 use securanet_model::{
     Answer, Query, StoreError,
     account::{AccountQuery, PageQuery},
+    contacts::BookQuery,
     delivery::QueueQuery,
     directory::DirectoryQuery,
     outbound::OutboundQuery,
+    source::SourceQuery,
 };
 
 use crate::{RaftError, runtime, state::Replica};
@@ -42,10 +44,14 @@ fn answer_here(replica: &Replica, query: &Query) -> Result<Answer, RaftError> {
     securanet_engine::answer(&*view, space, query).map_err(|error| RaftError::Engine { group: replica.group(), error })
 }
 
-/// The changes of a mailbox, if they are few. Their number is not known beforehand, but is mostly one or none, and to
+/// The changes of a mailbox or an address book, if they are few. Their number is not known beforehand, but is mostly one or none, and to
 /// change threads would take longer than to read them.
 fn few_changes(replica: &Replica, query: &Query) -> Option<Answer> {
-    let Query::Account(_, AccountQuery::Page(PageQuery::Changes { .. })) = query else { return None };
+    let (Query::Account(_, AccountQuery::Page(PageQuery::Changes { .. })) | Query::Contacts(_, BookQuery::Changes(..))) =
+        query
+    else {
+        return None;
+    };
     let (view, space) = replica.view();
     let limited = LimitedScans { view: &*view, rows: AtomicU32::new(0) };
     securanet_engine::answer(&limited, space, query).ok().filter(|_| !limited.is_exceeded())
@@ -97,6 +103,7 @@ fn reads_much(query: &Query) -> bool {
                 | DirectoryQuery::Aliases(_)
                 | DirectoryQuery::Lists(_)
                 | DirectoryQuery::Policies
+                | DirectoryQuery::Source(SourceQuery::Local(_) | SourceQuery::Entries(..))
                 | DirectoryQuery::TlsReportsDue { .. }
                 | DirectoryQuery::TlsReportDomains { .. }
         ),
@@ -106,6 +113,7 @@ fn reads_much(query: &Query) -> bool {
         Query::Outbound(query) => {
             !matches!(query, OutboundQuery::Content(_) | OutboundQuery::Envelope(_) | OutboundQuery::Depth)
         }
+        Query::Contacts(_, query) => matches!(query, BookQuery::Changes(..)),
         Query::Totals => false,
     }
 }

@@ -23,6 +23,7 @@ use openraft::{
 use securanet_model::{
     BlobId, Command, Reply,
     account::AccountCommand,
+    contacts::BookCommand,
     content::NewMessage,
     delivery::QueueCommand,
     outbound::{Acceptance, OutboundCommand},
@@ -148,7 +149,11 @@ pub(crate) fn messages_of(command: &Command) -> Box<dyn Iterator<Item = &NewMess
         Command::Queue(QueueCommand::FanOut(fan_out)) => Box::new(std::iter::once(&fan_out.message)),
         Command::Outbound(OutboundCommand::Accept(acceptance)) => accepted(acceptance),
         Command::Outbound(OutboundCommand::Report { message: Some(acceptance), .. }) => accepted(acceptance),
+        Command::Contacts(_, _, BookCommand::PutCard(_, card, _)) => {
+            Box::new(card.photo.iter().map(|photo| &photo.content))
+        }
         Command::Directory(_)
+        | Command::Contacts(..)
         | Command::Queue(_)
         | Command::Outbound(_)
         | Command::Recover(_)

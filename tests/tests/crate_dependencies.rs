@@ -21,12 +21,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-delivery", &["securanet-gateway"]),
     ("securanet-admin", &["securanet-gateway"]),
     ("securanet-ldap", &["securanet-gateway"]),
+    ("securanet-web", &["securanet-gateway"]),
+    ("securanet-dav", &["securanet-gateway", "securanet-web"]),
     ("securanet-tests", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob", "securanet-raft"]),
 ];
 
 /// External crates that only one of our crates may use.
-const ONLY_IN: &[(&str, &str)] =
-    &[("openraft", "securanet-raft"), ("rocksdb", "securanet-kv"), ("hickory-resolver", "securanet-delivery")];
+const ONLY_IN: &[(&str, &str)] = &[
+    ("openraft", "securanet-raft"),
+    ("rocksdb", "securanet-kv"),
+    ("hickory-resolver", "securanet-delivery"),
+    ("calcard", "securanet-gateway"),
+    ("quick-xml", "securanet-dav"),
+];
 
 /// Crates of pure values and functions: no runtime, no sockets, no randomness, no clock.
 const PURE: &[&str] = &["securanet-model", "securanet-text", "securanet-kv", "securanet-engine"];

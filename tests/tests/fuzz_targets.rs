@@ -15,6 +15,8 @@ const ROOMS: &[(&str, &str)] = &[
     ("securanet_pop3", "gateway/pop3"),
     ("securanet_delivery", "gateway/delivery"),
     ("securanet_ldap", "gateway/ldap"),
+    ("securanet_web", "gateway/web"),
+    ("securanet_dav", "gateway/dav"),
     ("securanet_gateway", "gateway/core"),
     ("securanet_text", "storage/text"),
     ("securanet_blob", "storage/blob"),

@@ -10,8 +10,8 @@ use utoipa::{
 };
 
 use crate::{
-    accounts, aliases, deliveries, dkim, domains, enrolment, explain, forwardings, grants, held, lists, mailboxes,
-    messages, node, nodes, passwords, policies, probes, queue, relays, scrub, sources, tls_reports,
+    accounts, aliases, contacts, deliveries, dkim, domains, enrolment, explain, forwardings, grants, held, lists,
+    mailboxes, messages, node, nodes, passwords, policies, probes, queue, relays, scrub, sources, tls_reports,
 };
 
 #[derive(OpenApi)]
@@ -71,6 +71,16 @@ use crate::{
         sources::operations::sync,
         sources::links::set,
         sources::links::remove,
+        sources::publication::preview,
+        sources::publication::start,
+        sources::publication::stop,
+        contacts::list,
+        contacts::add,
+        contacts::remove,
+        contacts::details::update,
+        contacts::books::list_books,
+        contacts::books::list_cards,
+        contacts::books::add_cards,
         relays::list,
         relays::put,
         relays::remove,

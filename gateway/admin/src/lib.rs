@@ -17,6 +17,7 @@
 
 mod accounts;
 mod aliases;
+mod contacts;
 mod coverage;
 mod deliveries;
 mod description;
@@ -61,7 +62,7 @@ use axum::{
     middleware,
     routing::{delete, get, patch, post, put},
 };
-use securanet_gateway::{client::StoreClient, source::Sources};
+use securanet_gateway::{client::StoreClient, contacts::AddressBooks, source::Sources};
 
 pub use error::{ApiError, Problem};
 pub use guard::Peer;
@@ -91,6 +92,7 @@ pub(crate) struct Api {
     pub(crate) names: Arc<names::UnnormalisedNames>,
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) sources: Option<Sources>,
+    pub(crate) books: Arc<AddressBooks>,
 }
 
 /// Builds the router; only loopback host names are allowed.
@@ -111,9 +113,21 @@ pub fn router_with_sources(
     hosts: Hosts,
     sources: Option<Sources>,
 ) -> Router {
+    router_with_books(AddressBooks::new(client), node, token, hosts, sources)
+}
+
+/// Like [`router_with_sources`]; it shares the copies of address books with the rest of the process.
+pub fn router_with_books(
+    books: Arc<AddressBooks>,
+    node: Arc<dyn Node>,
+    token: Token,
+    hosts: Hosts,
+    sources: Option<Sources>,
+) -> Router {
     let api = Api {
         sources,
-        client,
+        client: books.store().clone(),
+        books,
         node,
         token: Arc::new(token),
         scrubs: Arc::default(),
@@ -130,6 +144,7 @@ pub fn router_with_sources(
         .route("/queue", get(queue::list).post(queue::operate).layer(DefaultBodyLimit::max(QUEUE_BODY_BYTES_MAX)));
     let v1 = domain_routes()
         .merge(account_routes())
+        .merge(contact_routes())
         .route("/held", get(held::list))
         .route("/held/{id}", delete(held::discard))
         .route("/held/{id}/release", post(held::release))
@@ -192,7 +207,23 @@ fn source_routes() -> Router<Api> {
         )
         .route("/sources/{name}/test", post(sources::operations::test))
         .route("/sources/{name}/sync", get(sources::operations::dry_run).post(sources::operations::sync))
+        .route(
+            "/sources/{name}/publication",
+            get(sources::publication::preview).put(sources::publication::start).delete(sources::publication::stop),
+        )
         .route("/accounts/{address}/link", put(sources::links::set).delete(sources::links::remove))
+}
+
+fn contact_routes() -> Router<Api> {
+    Router::new()
+        .route("/contacts", get(contacts::list).post(contacts::add))
+        .route("/contacts/{contact}", delete(contacts::remove))
+        .route("/accounts/{address}/contact", patch(contacts::details::update))
+        .route("/accounts/{address}/address-books", get(contacts::books::list_books))
+        .route(
+            "/accounts/{address}/address-books/{book}",
+            get(contacts::books::list_cards).post(contacts::books::add_cards),
+        )
 }
 
 fn account_routes() -> Router<Api> {

@@ -3,6 +3,10 @@
 use securanet_model::{Address, UnixMillis};
 
 use crate::{
+    contacts::{
+        Index, files,
+        vcard::{VCard, Version},
+    },
     line::{Line, LineStream},
     login::{self, scram},
     proxy,
@@ -104,6 +108,16 @@ pub fn fuzz_srs(data: &[u8]) {
         restored.as_ref().is_ok_and(|restored| srs.address(restored, sender.domain(), now).as_ref() == Some(&rewritten))
     });
     assert!(again, "{sender} became {rewritten} became {restored:?}");
+}
+
+/// A file with contacts: its cards can be indexed and converted, and their fields give exactly one card.
+pub fn fuzz_contacts(data: &[u8]) {
+    for card in files::read(data).unwrap_or_default().cards.iter().filter_map(|text| VCard::parse(text).ok()) {
+        let contact = card.contact();
+        drop(Index::of(&contact));
+        assert!(VCard::parse(&contact.to_vcard("uid")).is_ok(), "a value adds no line");
+        drop([Version::Three, Version::Four].map(|version| card.clone().into_text(version)));
+    }
 }
 
 #[cfg(test)]

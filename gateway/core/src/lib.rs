@@ -1,5 +1,5 @@
 //! Shared parts of the protocol gateways: store access, listeners, TLS, the PROXY protocol, limits, authentication,
-//! message lists, local delivery.
+//! message lists, local delivery, address books.
 //!
 //! A gateway is stateless: neither this crate nor those above it depend on the storage engine, the key-value store or
 //! Raft. They use the trait [`store::Store`]: [`remote`] reaches stores over the network, and a node that is a store
@@ -11,6 +11,7 @@ pub mod client;
 pub mod clock;
 pub mod connection;
 mod connection_setup;
+pub mod contacts;
 pub mod error;
 pub mod fuzz;
 pub mod handshake;

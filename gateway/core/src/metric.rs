@@ -18,6 +18,7 @@
 //! | `securanet_source_logins_total` | counter: outcome | passwords of linked accounts: `accepted` or `rejected` by the source, `repeated` (known to be wrong, not sent), `withheld` (not sent, to avoid a lockout), `cached` (accepted by the cached verifier) |
 //! | `securanet_message_lists_opened_total` | counter: outcome | opened mailboxes whose cached message list was `unchanged`, was `updated` with changes, or had to be `read` |
 //! | `securanet_message_lists_bytes` | gauge | memory of the cached message lists |
+//! | `securanet_address_books_bytes` | gauge | memory of the copies of personal address books |
 //! | `securanet_senders_replaced_total` | counter | forwarded copies whose sender was replaced by the postmaster, because the SRS address would have been too long; counted at RCPT, and again if the mail was queued |
 //! | `securanet_store_reachable` | gauge: store (its address) | 1 if this gateway is connected to the store, else 0; NaN after the store was removed |
 //! | `securanet_store_missed_tries_total` | counter: store | failed requests to a store: it was unreachable, without quorum, out of space, or not the leader |
@@ -41,6 +42,7 @@ const LOGIN_DELAY: &str = "securanet_login_delay_seconds";
 const LOGIN_ENDED: &str = "securanet_logins_ended_total";
 const SOURCE_LOGINS: &str = "securanet_source_logins_total";
 const LISTS_OPENED: &str = "securanet_message_lists_opened_total";
+const BOOKS_BYTES: &str = "securanet_address_books_bytes";
 const LISTS_BYTES: &str = "securanet_message_lists_bytes";
 const SENDERS_REPLACED: &str = "securanet_senders_replaced_total";
 const STORE_REACHABLE: &str = "securanet_store_reachable";
@@ -68,6 +70,7 @@ pub fn describe() {
     describe_counter!(SOURCE_LOGINS, "passwords of linked accounts, by outcome");
     describe_counter!(LISTS_OPENED, "opened mailboxes, by the state of their cached message list");
     describe_gauge!(LISTS_BYTES, Unit::Bytes, "memory of the cached message lists");
+    describe_gauge!(BOOKS_BYTES, Unit::Bytes, "memory of the copies of personal address books");
     describe_gauge!(STORE_REACHABLE, "whether this gateway is connected to the store");
     describe_counter!(STORE_MISSED, "failed requests to a store");
 }
@@ -82,6 +85,10 @@ pub(crate) fn message_list_opened(outcome: &'static str) {
 
 pub(crate) fn message_lists_size(bytes: usize) {
     gauge!(LISTS_BYTES).set(bytes as f64);
+}
+
+pub(crate) fn address_books_size(bytes: usize) {
+    gauge!(BOOKS_BYTES).set(bytes as f64);
 }
 
 pub(crate) fn sender_replaced() {

@@ -11,6 +11,7 @@ use securanet_model::{
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, PageQuery},
     content::{Ingested, NewMessage, Sealed},
     directory::Quota,
+    level::{Level, Levels},
     request::{Proposal, Topic},
 };
 use tokio::sync::watch;
@@ -88,6 +89,10 @@ impl Store for Shards {
 
     fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
         Box::pin(async { Err(StoreError::NotFound) })
+    }
+
+    fn levels(&self) -> std::sync::Arc<Levels> {
+        Levels::new(vec![Level::NEWEST; 3], Vec::new()).into()
     }
 
     fn accepting(&self) -> Result<(), StoreError> {

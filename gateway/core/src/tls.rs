@@ -158,6 +158,12 @@ impl TlsSettings {
         self.certificates.0.load().iter().map(Certificate::expires_unix_seconds).min().unwrap_or(0)
     }
 
+    /// The certificate and key that a client gets for this server name.
+    #[must_use]
+    pub fn key_for(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+        self.certificates.select(server_name)
+    }
+
     pub(crate) fn acceptor(&self) -> &TlsAcceptor {
         &self.acceptor
     }
@@ -187,8 +193,14 @@ impl fmt::Debug for Certificates {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.select(hello.server_name())
+    }
+}
+
+impl Certificates {
+    fn select(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let certificates = self.0.load();
-        let named = hello.server_name().and_then(|name| {
+        let named = server_name.and_then(|name| {
             let name = name.to_ascii_lowercase();
             certificates.iter().find(|certificate| certificate.is_for(&name))
         });

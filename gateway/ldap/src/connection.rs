@@ -22,6 +22,7 @@ use crate::{
         control::Control,
         request::{Request, Search},
         response::{Body, Outcome, RawEntry, Response},
+        update::Update,
     },
     metric,
 };
@@ -105,6 +106,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             (BIND_RESULT, outcome) => Ok(outcome),
             _ => Err(Malformed("a bind has the response of another request").into()),
         }
+    }
+
+    /// Changes an entry.
+    pub(crate) async fn update(&mut self, update: &Update) -> Result<Outcome, LdapError> {
+        let result = timeout(Budget::SMALL.page_time, self.result_of(Request::Update(update))).await;
+        Ok(result.map_err(|_| LdapError::Timeout)??.1)
     }
 
     /// A search with few results.

@@ -1,6 +1,7 @@
 //! Interprets the attributes of an entry. Each value is validated, and an invalid one counts as missing. Pure functions.
 
 use securanet_gateway::{
+    contacts::{self, Contact, Kind},
     model::{
         Address, UnixMillis,
         source::{ENTRY_NAME_BYTES_MAX, EntryId},
@@ -21,6 +22,13 @@ const SHARED_MAILBOX: i64 = 0x4 | 0x10 | 0x20 | 0x2_0000_0000 | 0x4_0000_0000 | 
 const WINDOWS_EPOCH_MILLIS: u64 = 11_644_473_600_000;
 /// As in the directory.
 const DISPLAY_NAME_BYTES_MAX: usize = 256;
+/// `msExchRecipientTypeDetails`: room and equipment mailboxes, local and remote.
+const ROOM: i64 = 0x10 | 0x20 | 0x2_0000_0000 | 0x4_0000_0000;
+/// A larger photo is left out, so that the card fits into the company address list.
+const PHOTO_BYTES_MAX: usize = 16 * 1024;
+/// The attribute and the beginning of the mark of a contact that this server has published.
+pub(crate) const MARK_ATTRIBUTE: &str = "adminDescription";
+pub(crate) const MARK: &str = "Written by SecuraNET Mail, cluster";
 
 /// A DN in a form in which equal ones compare equal: lower case, without spaces after commas.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -64,6 +72,12 @@ pub(crate) struct Entry {
     pub(crate) keeps_copy: bool,
     pub(crate) is_internal_only: bool,
     pub(crate) references: References,
+    /// Its card.
+    pub(crate) contact: Contact,
+    /// Whether it is hidden from Exchange's address lists.
+    pub(crate) is_hidden: bool,
+    /// Whether a cluster of this product has published it.
+    pub(crate) has_mark: bool,
 }
 
 /// The other entries that an entry names.
@@ -98,11 +112,15 @@ impl Entry {
         let (addresses, invalid_addresses) = addresses(raw, schema);
         let legacy_names = texts(Field::Addresses).filter_map(|text| without_prefix(text, "x500:"));
         let quota_bytes = raw.get::<u64>(schema.of(Field::Quota)).map(|kib| kib.saturating_mul(1024));
+        let display_name = display_name(texts(Field::Name).chain(raw.texts("cn")).next().unwrap_or_default());
         Some(Self {
             id: id(raw, schema)?,
             dn: Dn::new(&raw.dn),
             class: class(raw),
-            display_name: display_name(texts(Field::Name).chain(raw.texts("cn")).next().unwrap_or_default()),
+            contact: contact(raw, schema, (&display_name, &addresses)),
+            is_hidden: is_true(Field::Hidden),
+            has_mark: raw.texts(MARK_ATTRIBUTE).any(|mark| mark.starts_with(MARK)),
+            display_name,
             addresses,
             invalid_addresses,
             legacy_names: names(legacy_names.chain(texts(Field::LegacyName)).map(str::to_owned)),
@@ -125,6 +143,37 @@ impl Entry {
             },
         })
     }
+}
+
+fn contact(raw: &RawEntry, schema: &Schema, (name, addresses): (&str, &[Address])) -> Contact {
+    use contacts::Field as Of;
+    let mut contact = Contact::default();
+    contact.add(Of::Name, name);
+    // Aliases would appear as further people when a name is completed.
+    contact.add(Of::Email, &addresses.first().map(Address::to_string).unwrap_or_default());
+    for (of, field) in [
+        (Of::GivenName, Field::GivenName),
+        (Of::Surname, Field::Surname),
+        (Of::Phone, Field::Phone),
+        (Of::Mobile, Field::Mobile),
+        (Of::Fax, Field::Fax),
+        (Of::Company, Field::Company),
+        (Of::Department, Field::Department),
+        (Of::Title, Field::Title),
+        (Of::Office, Field::Office),
+        (Of::Street, Field::Street),
+        (Of::City, Field::City),
+        (Of::PostalCode, Field::PostalCode),
+    ] {
+        contact.add(of, raw.texts(schema.of(field)).next().unwrap_or_default());
+    }
+    contact.photo = raw.values(schema.of(Field::Photo)).find(|photo| photo.len() <= PHOTO_BYTES_MAX).map(Vec::from);
+    contact.kind = match class(raw) {
+        Class::Group => Kind::Group,
+        _ if raw.get::<i64>(schema.of(Field::RecipientType)).is_some_and(|kind| kind & ROOM != 0) => Kind::Room,
+        _ => Kind::Person,
+    };
+    contact.named()
 }
 
 pub(crate) fn id(raw: &RawEntry, schema: &Schema) -> Option<EntryId> {

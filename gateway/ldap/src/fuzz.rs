@@ -1,15 +1,20 @@
 //! Fuzz targets for the parsers of this crate. Each must not panic, and checks what it accepts.
 
-use securanet_gateway::model::source::{Mapping, SourceKind};
+use securanet_gateway::{
+    contacts::{Contact, Field, Index},
+    model::source::{Mapping, SourceKind},
+};
 
 use crate::{
     entry::Entry,
     grammar::{
         ber::Header,
         filter::Filter,
+        incoming::{Message, Operation},
         response::{Body, Response},
     },
     schema::Schema,
+    server::matching::Matcher,
 };
 
 /// A response of a server: it survives a round trip, and its entry can be interpreted.
@@ -29,6 +34,24 @@ pub fn fuzz_filter(data: &[u8]) {
     let Ok(filter) = Filter::parse(&String::from_utf8_lossy(data)) else { return };
     let encoded = filter.encode();
     assert!(matches!(Header::parse(&encoded), Ok(Some(header)) if header.total_bytes == encoded.len()));
+}
+
+/// A request of a client: the needles of its filter exclude no card that the filter matches.
+pub fn fuzz_request(data: &[u8]) {
+    let Ok(Message { operation: Operation::Search(Some(search)), .. }) = Message::decode(data) else { return };
+    let (matcher, index) = (Matcher::new(&search.filter), index());
+    let is_candidate = matcher.needles().is_none_or(|needles| needles.iter().any(|needle| needle.is_in(&index)));
+    assert!(is_candidate || matcher.matches(&index) != Some(true));
+}
+
+pub(crate) fn index() -> Index {
+    let mut contact = Contact::default();
+    let fields = [Field::GivenName, Field::Surname, Field::Email, Field::Department];
+    fields
+        .into_iter()
+        .zip(["Péter", "Number 2", "user2@corp.example", "Sales"])
+        .for_each(|(field, value)| contact.add(field, value));
+    Index::of(&contact.named())
 }
 
 #[cfg(test)]
@@ -60,6 +83,21 @@ mod tests {
             let response = Response { id: 300, body, controls };
             assert_eq!(Response::decode(&response.encode()).as_ref(), Ok(&response));
             mutate(&response.encode(), &[0, 1, 4, b'-', 0x30, 0x7f, 0x80, 0x81, 0x84, 0xff], fuzz_response);
+        }
+    }
+
+    #[test]
+    fn requests_survive_round_trip_and_changed_ones_are_refused_or_read() {
+        use crate::grammar::request::{Request, Search};
+        let filter = Filter::parse("(&(!(a:dn:1.2:=b))(|(anr=pe nu)(cn=*a*b)(sn>=n)(mail=u*x*))(o=*))").unwrap();
+        let search = Search::below("ou=contacts", filter.clone(), &["cn"]);
+        let encoded =
+            Request::Search(&search, &[Control::Paging { size: 5, cookie: vec![1] }, Control::Notification]).encode(7);
+        let message = Message::decode(&encoded).unwrap();
+        assert!(message.has_unsupported_control && message.paging == Some((5, vec![1])));
+        assert!(matches!(message.operation, Operation::Search(Some(search)) if search.filter == filter));
+        for input in [encoded, Request::Bind("a", b"b").encode(1)] {
+            mutate(&input, &[0, 1, 4, b' ', 0x30, 0x7f, 0x80, 0x81, 0x84, 0xa0, 0xa1, 0xa2, 0xff], fuzz_request);
         }
     }
 

@@ -1,4 +1,5 @@
 //! LDAP: checks passwords at sources (Active Directory, other LDAP servers) and synchronises their users and groups.
+//! [`server`] offers the address books to clients.
 //!
 //! It keeps LDAP out of the login code and the protocols, which use [`securanet_gateway::source::SourceClient`]. A source
 //! is unreliable and its data untrusted: each request has a deadline, each response has limits, and only TLS with the
@@ -14,6 +15,7 @@ mod login;
 pub mod metric;
 mod outage;
 mod schema;
+pub mod server;
 mod servers;
 mod service;
 mod sync;

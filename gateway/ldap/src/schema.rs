@@ -46,6 +46,21 @@ fields! {
     InternalOnly: "internal-only", "msExchRequireAuthToSendTo", "";
     Senders: "senders", "authOrig", "";
     SenderGroups: "sender-groups", "dLMemSubmitPerms", "";
+    GivenName: "given-name", "givenName", "givenName";
+    Surname: "surname", "sn", "sn";
+    Phone: "phone", "telephoneNumber", "telephoneNumber";
+    Mobile: "mobile", "mobile", "mobile";
+    Fax: "fax", "facsimileTelephoneNumber", "facsimileTelephoneNumber";
+    Company: "company", "company", "o";
+    Department: "department", "department", "ou";
+    Title: "title", "title", "title";
+    Office: "office", "physicalDeliveryOfficeName", "roomNumber";
+    Street: "street", "streetAddress", "street";
+    City: "city", "l", "l";
+    PostalCode: "postal-code", "postalCode", "postalCode";
+    Hidden: "hidden", "msExchHideFromAddressLists", "";
+    // Photos multiply the size of a full read, and the memory of each gateway.
+    Photo: "photo", "", "";
 }
 
 /// The mapping of one source.
@@ -88,7 +103,7 @@ impl Schema {
     /// All attributes of an entry.
     pub(crate) fn all(&self) -> Vec<&str> {
         let mapped = self.attributes.iter().map(String::as_str).filter(|name| !name.is_empty());
-        mapped.chain(["objectClass", "cn"]).collect()
+        mapped.chain(["objectClass", "cn", crate::entry::MARK_ATTRIBUTE]).collect()
     }
 
     /// All attributes that a user's entry needs.

@@ -5,12 +5,15 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use securanet_gateway::{
     client::{StoreClient, request_id},
+    contacts::AddressBooks,
     model::{
         Address, SiteName,
         outbound::WorkerId,
         source::{EntryId, ProblemSubject, Source, SourceCommand, SourceName, SyncReport},
     },
-    source::{BindOutcome, FoundUser, KnownSources, LoginEntry, Response, SourceClient, SourceFault, TestStep},
+    source::{
+        BindOutcome, FoundUser, KnownSources, LoginEntry, Publication, Response, SourceClient, SourceFault, TestStep,
+    },
     store::BoxFuture,
 };
 use tokio::task::{AbortHandle, JoinSet};
@@ -42,6 +45,7 @@ pub struct LdapSettings {
 /// The client.
 pub struct Ldap {
     pub(crate) store: StoreClient,
+    pub(crate) books: Arc<AddressBooks>,
     pub(crate) known: Arc<KnownSources>,
     pub(crate) settings: LdapSettings,
     pub(crate) worker: WorkerId,
@@ -52,7 +56,14 @@ impl Ldap {
     /// A client for the sources of a cluster.
     #[must_use]
     pub fn new(store: StoreClient, known: Arc<KnownSources>, settings: LdapSettings) -> Arc<Self> {
-        Arc::new(Self { store, known, settings, worker: WorkerId(*request_id().bytes()), servers: Mutex::default() })
+        Self::with_books(AddressBooks::new(store), known, settings)
+    }
+
+    /// Like [`Self::new`]; it shares the copy of the company address list with the rest of the process.
+    #[must_use]
+    pub fn with_books(books: Arc<AddressBooks>, known: Arc<KnownSources>, settings: LdapSettings) -> Arc<Self> {
+        let (store, worker) = (books.store().clone(), WorkerId(*request_id().bytes()));
+        Arc::new(Self { store, books, known, settings, worker, servers: Mutex::default() })
     }
 
     /// Reports outages and synchronises, for each source and anew after its settings have changed; never returns.
@@ -179,11 +190,15 @@ impl SourceClient for Ldap {
 
     fn dry_run<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, SyncReport> {
         Box::pin(async move {
-            let report = async { sync::dry_run(&self.store, &self.fresh(source)?).await };
+            let report = async { sync::dry_run(&self.books, &self.fresh(source)?).await };
             report
                 .await
                 .unwrap_or_else(|fault| SyncReport { failure: Some(fault.to_string()), ..SyncReport::default() })
         })
+    }
+
+    fn plan_publication<'a>(&'a self, source: &'a Source, unit: &'a str) -> Response<'a, Publication> {
+        Box::pin(async move { sync::publication::dry_run(&self.books, &self.fresh(source)?, unit).await })
     }
 
     fn report_loop<'a>(&'a self, source: &'a SourceName, address: &'a Address) -> BoxFuture<'a, ()> {

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use securanet_gateway::{
     client,
     local_delivery::{CopyResult, Deferral},
-    model::{Command, GroupId, ReversePath, StoreError, TenantId, content::Ingested, limits},
+    model::{Address, Command, GroupId, ReversePath, StoreError, TenantId, content::Ingested, limits},
     store::Executed,
 };
 
 use crate::{
-    envelope::Envelope,
+    envelope::{Accepted, Envelope},
     fallback_queue,
     grammar::Reply,
     incoming::Sinks,
@@ -88,8 +88,21 @@ impl Commit<'_> {
         let replies = self.replies(envelope, &plan, &plan.copy_results(&results)).await;
         if replies.iter().any(Reply::is_positive) {
             metric::stored(self.smtp.protocol(), size_bytes, begun.elapsed());
+            self.collect_recipients(envelope);
         }
         Committed { replies, message_id }
+    }
+
+    fn collect_recipients(&self, envelope: &Envelope) {
+        let sender = envelope.submitter.as_ref().and_then(|submitter| submitter.account());
+        if let (Some(collector), Some(sender)) = (&self.smtp.collector, sender) {
+            let remote =
+                envelope.recipients.iter().filter(|recipient| matches!(recipient.accepted, Accepted::Remote { .. }));
+            collector.note(
+                sender,
+                remote.filter_map(|recipient| Address::parse(&recipient.rcpt.recipient.to_string()).ok()).collect(),
+            );
+        }
     }
 
     /// Whether each recipient has a reply of its own (RFC 2033 4.2).

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
+    contacts::collect::Collector,
     login::Authenticator,
     source::Sources,
     store::BoxFuture,
@@ -29,6 +30,7 @@ pub struct Smtp {
     pub(crate) source_nat: SourceNatCheck,
     /// `Some` on submission listeners, the only ones that relay.
     pub(crate) submission: Option<Submission>,
+    pub(crate) collector: Option<Collector>,
 }
 
 impl Smtp {
@@ -37,7 +39,15 @@ impl Smtp {
     pub fn new(store: StoreClient, settings: SmtpSettings) -> Self {
         let recipients = Recipients::new(store.clone());
         let source_nat = SourceNatCheck::default();
-        Self { recipients, source_nat, member_limit: Arc::default(), store, settings, submission: None }
+        Self {
+            recipients,
+            source_nat,
+            member_limit: Arc::default(),
+            store,
+            settings,
+            submission: None,
+            collector: None,
+        }
     }
 
     /// A submission server.
@@ -53,6 +63,12 @@ impl Smtp {
     pub fn with_sources(mut self, sources: Sources) -> Self {
         self.recipients.exchange = Some(Coexistence::new(self.store.clone(), sources));
         self
+    }
+
+    /// Passes the external recipients of submitted mail to a collector.
+    #[must_use]
+    pub fn with_collector(self, collector: Collector) -> Self {
+        Self { collector: Some(collector), ..self }
     }
 
     /// Serves a user of this machine, who submits without logging in. The connection must not come from the network.

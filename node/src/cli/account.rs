@@ -48,6 +48,14 @@ pub(crate) enum Account {
         /// Address of the account.
         address: String,
     },
+    /// Change the name of an account's owner.
+    Set {
+        /// Address of the account.
+        address: String,
+        /// Name of the account's owner.
+        #[arg(long)]
+        name: String,
+    },
     /// Set the quota of an account.
     Quota {
         /// Address of the account.

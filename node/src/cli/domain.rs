@@ -14,6 +14,11 @@ pub(crate) enum Domain {
     },
     /// List all domains.
     List,
+    /// Print the DNS records of a domain for this node's listeners: MX, SPF, DMARC, DKIM, and those for mail programs.
+    Dns {
+        /// Domain name.
+        name: String,
+    },
     /// Set the catch-all address or the quota of a domain.
     Set {
         /// Domain name.

@@ -4,6 +4,7 @@
 
 mod account;
 mod alias;
+mod contact;
 mod demo;
 mod dkim;
 mod domain;
@@ -35,6 +36,7 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use self::{
     account::Account,
     alias::Alias,
+    contact::{Contact, ContactDetails, ContactFormat},
     demo::Demo,
     dkim::{Dkim, DkimAlgorithm},
     domain::Domain,
@@ -53,7 +55,7 @@ pub(crate) use self::{
     quota::QuotaArgs,
     relay::Relay,
     send_as::SendAs,
-    source::{Source, SourceSettings},
+    source::{Publish, Source, SourceSettings},
     tls_report::TlsReport,
     transfer::{Export, ImapServer, ImapTls, Import},
 };
@@ -216,6 +218,15 @@ pub(crate) enum Command {
         /// Action on sources.
         #[command(subcommand)]
         action: Source,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Manage the company address list.
+    Contact {
+        /// Action on contacts.
+        #[command(subcommand)]
+        action: Contact,
         /// The node that gets the request.
         #[command(flatten)]
         target: Target,

@@ -39,6 +39,9 @@ pub(crate) enum Source {
         #[arg(long, conflicts_with = "dry_run")]
         allow_removals: bool,
     },
+    /// Write the accounts that are not in the source as mail contacts into an OU, for Exchange's address list. Without
+    /// --yes, only show the changes and the set-up on the Windows side.
+    Publish(Publish),
     /// Link an existing account to a user of the source. Its own password is removed.
     Link {
         /// Name of the source.
@@ -67,6 +70,28 @@ pub(crate) enum Source {
         #[arg(long, required = true)]
         yes: bool,
     },
+}
+
+/// Arguments of `source publish`.
+#[derive(Debug, Args)]
+pub(crate) struct Publish {
+    /// Name of the source.
+    pub(crate) name: String,
+    /// DN of the OU, which must exist: OU=SecuraNET,DC=corp,DC=example.
+    #[arg(long, value_name = "DN", required_unless_present = "stop")]
+    pub(crate) ou: Option<String>,
+    /// Make the changes, now and continuously.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Write the changes to this file instead, for ldifde.
+    #[arg(long, value_name = "FILE", conflicts_with = "yes")]
+    pub(crate) ldif: Option<PathBuf>,
+    /// Allow this run to remove any number of contacts, and to deactivate any number of accounts.
+    #[arg(long)]
+    pub(crate) allow_removals: bool,
+    /// End the publication. The contacts stay.
+    #[arg(long, conflicts_with_all = ["ou", "yes", "ldif", "allow_removals"])]
+    stop: bool,
 }
 
 /// Settings of a source.

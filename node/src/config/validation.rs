@@ -90,6 +90,13 @@ impl Config {
         if listener.protocol == ListenerProtocol::Lmtp && listener.address.port() == 25 {
             return wrong("address", "LMTP on port 25".to_owned(), "use another port (RFC 2033 section 5)");
         }
+        if let Some(given) = listener.advertise.as_ref().filter(|given| crate::endpoints::parse(given).is_none()) {
+            return wrong(
+                "advertise",
+                format!("{given:?} is not a host name"),
+                "use host or host:port, such as mail.example.org:993",
+            );
+        }
         let known = |name: &String| self.certificate.iter().any(|certificate| certificate.name == *name);
         if let Some(name) = listener.certificates.iter().find(|name| !known(name)) {
             return wrong(

@@ -96,6 +96,8 @@ impl DemoNode {
             listener("imap", "imap", 1143, "starttls"),
             listener("pop3s", "pop3", 1995, "implicit"),
             listener("pop3", "pop3", 1110, "starttls"),
+            listener("https", "https", 8443, "implicit"),
+            listener("ldaps", "ldap", 7636, "implicit"),
         ];
         head + &listeners.concat()
     }
@@ -168,7 +170,7 @@ mod tests {
     fn processes_have_valid_files_and_different_ports() {
         let mut own = ports(0);
         own.dedup();
-        assert_eq!(own.len(), 1 + 4 * 9 + 3);
+        assert_eq!(own.len(), 1 + 4 * 11 + 3);
     }
 
     #[test]

@@ -66,6 +66,13 @@ impl Guide<'_> {
              Import this CA certificate as trusted: {}",
             authority.display()
         );
+        // A demo of an older release has files without these listeners.
+        if let (https @ 1.., ldaps @ 1..) = (port(gateway, "https"), port(gateway, "ldaps")) {
+            println!(
+                "\nContacts: CardDAV at https://localhost:{https}/dav/, LDAP with SSL/TLS on port {ldaps} with the base {}.",
+                securanet_ldap::server::BASE
+            );
+        }
     }
 
     fn print_failures(&self) {

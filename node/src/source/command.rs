@@ -6,7 +6,7 @@ use anyhow::{bail, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{authority, routing};
+use super::{authority, publish, routing};
 use crate::{
     api::{AdminApi, escape},
     cli::{Source, SourceSettings},
@@ -17,7 +17,7 @@ use crate::{
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// Longer than a gateway needs to take the lease, also from one that has failed.
 const LEASE_PATIENCE: Duration = Duration::from_secs(45);
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 12] = [
     ("kind", "kind"),
     ("servers", "servers"),
     ("reader", "reader"),
@@ -29,6 +29,7 @@ const SETTINGS: [(&str, &str); 11] = [
     ("Exchange networks", "exchange_networks"),
     ("Exchange certificates", "exchange_certificates"),
     ("second names", "second_names"),
+    ("published in", "published_in"),
 ];
 
 pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
@@ -58,6 +59,7 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
             print_run(&api.get(&format!("{}/sync", path(&name))).await?, "would be made")?
         }
         Source::Sync { name, allow_removals, .. } => sync(api, &name, allow_removals).await?,
+        Source::Publish(arguments) => publish::run(api, arguments).await?,
         Source::Link { name, address, user } => {
             api.json(Method::PUT, &link_path(&address), Some(json!({ "source": name, "user": user }))).await?;
             say!("account {address} is linked to source {name}");
@@ -75,7 +77,7 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn path(name: &str) -> String {
+pub(super) fn path(name: &str) -> String {
     format!("/v1/sources/{}", escape(name))
 }
 
@@ -83,7 +85,7 @@ fn link_path(address: &str) -> String {
     format!("/v1/accounts/{}/link", escape(address))
 }
 
-fn lines(value: &Value) -> impl Iterator<Item = String> {
+pub(super) fn lines(value: &Value) -> impl Iterator<Item = String> {
     value.as_array().into_iter().flatten().map(text)
 }
 
@@ -123,6 +125,13 @@ async fn test(api: &AdminApi, name: &str, user: Option<String>) -> anyhow::Resul
 }
 
 async fn sync(api: &AdminApi, name: &str, allow_removals: bool) -> anyhow::Result<()> {
+    print_run(&full_run(api, name, allow_removals).await?, "made")?;
+    say!("source {name} is synchronised continuously");
+    Ok(())
+}
+
+/// Requests a full run, and returns its result.
+pub(super) async fn full_run(api: &AdminApi, name: &str, allow_removals: bool) -> anyhow::Result<Value> {
     let request = Some(json!({ "allow_removals": allow_removals }));
     let mut source = api.json(Method::POST, &format!("{}/sync", path(name)), request).await?;
     let (requested, mut last_lease) = (source["runs_requested"].as_u64(), Instant::now());
@@ -137,9 +146,7 @@ async fn sync(api: &AdminApi, name: &str, allow_removals: bool) -> anyhow::Resul
         tokio::time::sleep(POLL_PAUSE).await;
         source = api.get(&path(name)).await?;
     }
-    print_run(&source["last_run"], "made")?;
-    say!("source {name} is synchronised continuously");
-    Ok(())
+    Ok(source["last_run"].take())
 }
 
 fn print_run(run: &Value, verb: &str) -> anyhow::Result<()> {

@@ -2,5 +2,6 @@
 
 mod authority;
 pub(crate) mod command;
+mod publish;
 mod routing;
 pub(crate) mod start;

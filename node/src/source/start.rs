@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use securanet_delivery::{dns::Dns, verify::Verifier};
 use securanet_gateway::{
-    client::StoreClient,
     connection::Shutdown,
+    contacts::AddressBooks,
     model::Address,
     source::{KnownSources, RecipientVerifier, Sources},
     store::BoxFuture,
@@ -19,7 +19,12 @@ use crate::{config::Config, delivery::Delivery};
 const SERVICE_HOSTS_MAX: usize = 2;
 
 /// Starts to follow the sources. A gateway also reports their outages and synchronises them.
-pub(crate) fn sources(config: &Config, store: &StoreClient, shutdown: &Shutdown, tasks: &mut JoinSet<()>) -> Sources {
+pub(crate) fn sources(
+    config: &Config,
+    books: &Arc<AddressBooks>,
+    shutdown: &Shutdown,
+    tasks: &mut JoinSet<()>,
+) -> Sources {
     let network = Arc::new(LazyNetwork { settings: config.delivery.clone(), parts: OnceLock::new() });
     let settings = LdapSettings {
         gateway: config
@@ -29,8 +34,8 @@ pub(crate) fn sources(config: &Config, store: &StoreClient, shutdown: &Shutdown,
         site: config.cluster.as_ref().map(|cluster| cluster.site.clone()),
         dns: service_lookup(network.clone()),
     };
-    let known = KnownSources::new(store.clone());
-    let ldap = Ldap::new(store.clone(), known.clone(), settings);
+    let known = KnownSources::new(books.store().clone());
+    let ldap = Ldap::with_books(books.clone(), known.clone(), settings);
     if config.is_gateway() {
         let (known, ldap, draining) = (known.clone(), ldap.clone(), shutdown.draining());
         tasks.spawn(async move {

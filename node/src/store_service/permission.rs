@@ -37,7 +37,7 @@ const fn senders_of_command(command: &Command) -> Senders<'_> {
     match command {
         Command::Directory(command) => senders_of_directory_command(command),
         // Mail and its queues: the normal service of gateways.
-        Command::Account(..) | Command::Deliver(_) | Command::Outbound(_) => Senders::Nodes,
+        Command::Account(..) | Command::Deliver(_) | Command::Outbound(_) | Command::Contacts(..) => Senders::Nodes,
         Command::Queue(command) => match command {
             QueueCommand::FanOut(_) | QueueCommand::Release { .. } | QueueCommand::Discard(_) => Senders::Nodes,
             // Sent by the store that leads the queue's group, after delivery to other groups.
@@ -100,7 +100,9 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
 const fn senders_of_query(query: &Query) -> Senders<'_> {
     match query {
         Query::Directory(query) => senders_of_directory_query(query),
-        Query::Account(..) | Query::Outbound(_) | Query::DomainUsage | Query::Totals => Senders::Nodes,
+        Query::Account(..) | Query::Contacts(..) | Query::Outbound(_) | Query::DomainUsage | Query::Totals => {
+            Senders::Nodes
+        }
         Query::Queue(query) => match query {
             QueueQuery::Depth | QueueQuery::Held { .. } => Senders::Nodes,
             QueueQuery::Pending { .. } => Senders::Stores,

@@ -14,7 +14,7 @@ use anyhow::Context;
 use indicatif::ProgressBar;
 use serde_json::Value;
 
-use super::{account::Account, local::EXPORTED, progress, summary::print_some};
+use super::{account::Account, books, local::EXPORTED, progress, summary::print_some};
 use crate::{
     api::AdminApi,
     cli::Export,
@@ -24,7 +24,8 @@ use crate::{
 
 /// `securanet export`
 pub(crate) async fn export(export: Export) -> anyhow::Result<()> {
-    let account = Account::new(AdminApi::of_node(&export.target.config)?, &export.address);
+    let api = AdminApi::of_node(&export.target.config)?;
+    let account = Account::new(api.clone(), &export.address);
     let mailboxes = account.mailboxes().await?;
     let total = mailboxes.iter().filter_map(|row| row["messages"].as_u64()).sum();
     let bar = progress(total, "exporting")?;
@@ -33,6 +34,9 @@ pub(crate) async fn export(export: Export) -> anyhow::Result<()> {
         if let Err(error) = exporter.export(mailbox, &folder).await {
             exporter.problems.push(format!("mailbox {}: {error:#}", mailbox["name"]));
         }
+    }
+    if let Err(error) = books::export(&api, &export.address, &export.destination).await {
+        exporter.problems.push(format!("address books: {error:#}"));
     }
     exporter.report()
 }

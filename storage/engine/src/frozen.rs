@@ -4,6 +4,7 @@
 //! that differs means that a format, or its meaning, changed without a new version. Replicas of two releases would then
 //! differ, and old data directories could not be opened.
 
+mod contacts;
 mod nodes;
 mod outbound;
 mod source;

@@ -167,6 +167,10 @@ pub enum Table {
     SentCopy = 0x54,
     /// `account u64 | copy u64 | part u8`: a COPY in steps; part 0 is the plan, part 1 the progress.
     Copy = 0x55,
+    /// `owner u64 | kind u8 | fields`: address books, also in the directory group; the kinds are in `contacts/rows.rs`.
+    Contacts = 0x56,
+    /// `account u64 | email u64`: size and recipe of content that is not mail, such as the photo of a card.
+    AttachedContent = 0x57,
 
     // ---- Outbound queue: queue/outbound/; the records are in its rows.rs.
     /// No field: the next numbers, the depths, and the earliest time of each line of the timeline.

@@ -7,11 +7,12 @@
 //!
 //! This file dispatches commands and queries: `requests` stores replies for retries, `directory` is group 0, `account`
 //! has the mailboxes of a shard, `queue` and `fanin` are the two ends of the fan-out, `queue::outbound` is the queue
-//! for remote recipients. A command runs inside a savepoint, which is rolled back when the command is refused. So a
+//! for remote recipients, `contacts` has the address books. A command runs inside a savepoint, which is rolled back when the command is refused. So a
 //! refused command changes nothing.
 
 mod account;
 mod admission;
+mod contacts;
 mod counter_jump;
 mod directory;
 mod fanin;
@@ -32,6 +33,7 @@ use securanet_kv::{KvError, Read, WriteBatch};
 use securanet_model::{
     AccountId, Answer, Command, GroupId, Query, Reply, UnixMillis,
     account::{AccountRefusal, AccountReply},
+    contacts::{BookReply, Owner},
     delivery::{DeliverReply, Delivered, QueueReply},
     directory::DirectoryReply,
     level::Level,
@@ -133,7 +135,11 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
             recover::apply(tx, clock, command)?
         }
         Command::RaiseLevel(to) => Reply::Level(level::raise(tx, *to)?),
+        Command::Contacts(owner, book, command) if in_directory == (*owner == Owner::Company) => {
+            Reply::Contacts(contacts::apply(tx, *owner, book, command)?)
+        }
         Command::Directory(_)
+        | Command::Contacts(..)
         | Command::Account(..)
         | Command::Deliver(_)
         | Command::Queue(_)
@@ -170,6 +176,7 @@ const fn is_refusal(reply: &Reply) -> bool {
                     | OutboundReply::NoItem
                     | OutboundReply::OutOfBounds
             )
+            | Reply::Contacts(BookReply::Refused(_))
             | Reply::Unknown
             | Reply::WrongGroup
     )
@@ -235,6 +242,11 @@ pub fn answer(view: &dyn Read, space: Space, query: &Query) -> Result<Answer, En
         Query::BlobsReachable(blobs) => Answer::BlobsReachable(account::blobs_reachable(view, blobs)?),
         Query::Blobs { after, rows_max } => Answer::Blobs(account::blobs(view, *after, *rows_max)?),
         Query::Totals => Answer::Totals(account::totals(view)?),
-        Query::Directory(_) | Query::Account(..) | Query::Queue(_) | Query::Outbound(_) => Answer::WrongGroup,
+        Query::Contacts(owner, query) if in_directory == (*owner == Owner::Company) => {
+            Answer::Contacts(contacts::answer(view, *owner, query)?)
+        }
+        Query::Directory(_) | Query::Account(..) | Query::Queue(_) | Query::Outbound(_) | Query::Contacts(..) => {
+            Answer::WrongGroup
+        }
     })
 }

@@ -13,6 +13,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, recover: &Recover) -> Re
     let mailboxes = match recover {
         Recover::Directory { lost } => {
             directory::recover(tx, lost)?;
+            crate::contacts::recover(tx, None)?;
             0
         }
         Recover::Queues { shards } => {

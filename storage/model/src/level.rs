@@ -16,6 +16,7 @@ use crate::{
     outbound::{Origin, OutboundCommand},
     policy,
     request::{Command, Execute},
+    source::SourceCommand,
 };
 
 /// A level; higher ones include all lower ones.
@@ -33,8 +34,10 @@ impl Level {
     pub const FOURTH: Self = Self(4);
     /// Adds [`crate::source`]: its commands, queries, table and policies, and mail that is relayed to Exchange.
     pub const FIFTH: Self = Self(5);
+    /// Adds [`crate::contacts`]: its commands, queries, tables and policies, and the publication in a source.
+    pub const SIXTH: Self = Self(6);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self::SIXTH;
 
     /// A level by its number.
     #[must_use]
@@ -68,6 +71,7 @@ impl Command {
         match self {
             Self::Account(_, command) => command.level(),
             Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
+            Self::Contacts(..) | Self::Directory(DirectoryCommand::Source(SourceCommand::Publish(..))) => Level::SIXTH,
             Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
             Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
             Self::Outbound(OutboundCommand::Accept(acceptance))

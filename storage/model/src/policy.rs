@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AccountId, DomainId, level::Level, source};
+use crate::{AccountId, DomainId, DomainName, contacts, level::Level, sending::Network, source};
 
 /// Type of a policy's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +30,18 @@ pub enum Kind {
         /// Longest time, in seconds; the shortest is one second.
         seconds_max: u32,
     },
+    /// Networks separated by commas, or none. See [`networks_of`].
+    Networks,
+    /// A host name, or none.
+    Host,
+}
+
+/// Parses a list such as `192.0.2.0/24, 2001:db8::7`; `None` if it is invalid or has more than 100 networks.
+#[must_use]
+pub fn networks_of(list: &str) -> Option<Vec<Network>> {
+    let networks =
+        list.split([',', ';', ' ']).filter(|network| !network.is_empty()).map(|network| network.parse().ok());
+    networks.collect::<Option<Vec<_>>>().filter(|networks| networks.len() <= 100)
 }
 
 /// Parses a list of times such as `15m,2h,1d,3d` to seconds: whole numbers with a unit `s`, `m`, `h` or `d`, separated
@@ -111,6 +123,51 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "time, at least 10s, for which a store may be unreachable before other stores take over its votes",
+    },
+    Policy {
+        key: contacts::ANONYMOUS_NETWORKS,
+        kind: Kind::Networks,
+        unit: "",
+        default: "",
+        per_domain: false,
+        per_account: false,
+        about: "networks, such as those of printers, that may search the company address list by LDAP without a login",
+    },
+    Policy {
+        key: contacts::COLLECT,
+        kind: Kind::Boolean,
+        unit: "",
+        default: "false",
+        per_domain: true,
+        per_account: true,
+        about: "whether external recipients of submitted mail are added to the address book Collected addresses",
+    },
+    Policy {
+        key: contacts::COMPANY_LIST,
+        kind: Kind::Word(&["all", "domain", "none"]),
+        unit: "",
+        default: "all",
+        per_domain: true,
+        per_account: true,
+        about: "the part of the company address list that an account sees; domain: entries of its own domain and of no domain",
+    },
+    Policy {
+        key: contacts::EXCHANGE_HOST,
+        kind: Kind::Host,
+        unit: "",
+        default: "",
+        per_domain: true,
+        per_account: false,
+        about: "host to which Autodiscover refers users whose mailbox is on Exchange",
+    },
+    Policy {
+        key: contacts::SYNC_CARDS_MAX,
+        kind: Kind::Number { min: 0, max: contacts::COMPANY_CARDS_MAX },
+        unit: "cards",
+        default: "5000",
+        per_domain: true,
+        per_account: true,
+        about: "size above which the company address list can be searched but not synchronised",
     },
     Policy {
         key: "login.scram",
@@ -306,7 +363,11 @@ pub fn find(key: &str) -> Option<&'static Policy> {
 /// The level from which a group knows the policy with this key.
 #[must_use]
 pub fn level(key: &str) -> Level {
-    if key.starts_with("source.") { Level::FIFTH } else { Level::FIRST }
+    match key.split_once('.') {
+        Some(("source", _)) => Level::FIFTH,
+        Some(("contacts", _)) => Level::SIXTH,
+        _ => Level::FIRST,
+    }
 }
 
 impl Policy {
@@ -330,6 +391,8 @@ impl Policy {
                 format!("a number from {min} to {max} {}", self.unit),
             ),
             Kind::Word(words) => (words.contains(&value), format!("one of {}", words.join(", "))),
+            Kind::Networks => (networks_of(value).is_some(), "up to 100 networks such as 192.0.2.0/24".to_owned()),
+            Kind::Host => (value.is_empty() || DomainName::parse(value).is_ok(), "a host name, or empty".to_owned()),
             Kind::Durations { count_min, count_max, seconds_max } => (
                 seconds_of(value).is_some_and(|times| {
                     (count_min..=count_max).contains(&times.len())

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AccountId, BlobId, DomainId, Epoch, GroupId, RequestId, UnixMillis,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
+    contacts::{BookAnswer, BookCommand, BookQuery, BookReply, Owner},
     delivery::{Deliver, DeliverReply, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
     directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     level::Level,
@@ -31,6 +32,8 @@ pub enum Command {
     /// Raises the group's level, once all replicas and gateways know the new one; a lower level than the group's
     /// changes nothing.
     RaiseLevel(Level),
+    /// To the address book with this name.
+    Contacts(Owner, String, BookCommand),
 }
 
 /// Changes after a group was rebuilt from a single replica. Acknowledged changes may be lost, and the numbers assigned
@@ -82,6 +85,8 @@ pub enum Reply {
     },
     /// To `RaiseLevel`: the group's new level.
     Level(Level),
+    /// To `Contacts`.
+    Contacts(BookReply),
 }
 
 /// A request: commands that one group commits together, in order, in one log entry.
@@ -131,6 +136,8 @@ pub enum Query {
     Totals,
     /// To this group's outbound queue.
     Outbound(OutboundQuery),
+    /// About the address books of an owner.
+    Contacts(Owner, BookQuery),
 }
 
 /// Totals of a group.
@@ -178,6 +185,8 @@ pub enum Answer {
     WrongGroup,
     /// To `Outbound`.
     Outbound(OutboundAnswer),
+    /// To `Contacts`.
+    Contacts(BookAnswer),
 }
 
 /// The state that a session has seen. A replica that has applied less does not answer the session's queries.

@@ -4,6 +4,7 @@
 pub(crate) mod links;
 pub(crate) mod operations;
 pub(crate) mod problems;
+pub(crate) mod publication;
 mod settings;
 mod view;
 
@@ -47,7 +48,8 @@ pub(crate) async fn find(api: &Api, name: &str) -> Result<Source, ApiError> {
 
 async fn view(api: &Api, source: Source) -> Result<SourceView, ApiError> {
     let state = api.client.source_state(&source.name, Freshness::Now).await?;
-    Ok(SourceView::new(source, state))
+    let published_in = api.client.publication(&source.name).await?;
+    Ok(SourceView::new(source, state, published_in))
 }
 
 /// Lists the sources.

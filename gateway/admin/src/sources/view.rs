@@ -36,6 +36,8 @@ pub(crate) struct SourceView {
     exchange_certificates: Vec<String>,
     /// `NAME=DOMAIN` for each second name.
     second_names: Vec<String>,
+    /// The OU in which local accounts are published.
+    published_in: Option<String>,
     /// Number of requested full runs; 0 if the source is not synchronised.
     runs_requested: u64,
     /// The last request whose run has ended.
@@ -72,7 +74,7 @@ impl From<SyncReport> for RunView {
 }
 
 impl SourceView {
-    pub(super) fn new(source: Source, state: SourceState) -> Self {
+    pub(super) fn new(source: Source, state: SourceState, published_in: Option<String>) -> Self {
         let (Source { name, kind, servers, reader, mapping, exchange, .. }, now) = (source, clock::now());
         Self {
             problems: problems::of(&name, &state, now),
@@ -93,6 +95,7 @@ impl SourceView {
             exchange_networks: exchange.networks.iter().map(ToString::to_string).collect(),
             exchange_certificates: exchange.certificates.iter().map(ToString::to_string).collect(),
             second_names: exchange.second_names.iter().map(|(name, domain)| format!("{name}={domain}")).collect(),
+            published_in,
             runs_requested: state.requested,
             runs_completed: state.completed,
             is_synchronising: state.lease.is_some_and(|(_, until)| now < until),

@@ -63,8 +63,26 @@ pub trait SourceClient: Send + Sync + 'static {
     /// Reads the whole source and reports what a run would do, without a limit of lines.
     fn dry_run<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, SyncReport>;
 
+    /// Reads the source and reports what a publication of local accounts in this OU would do.
+    fn plan_publication<'a>(&'a self, _source: &'a Source, _unit: &'a str) -> Response<'a, Publication> {
+        Box::pin(async { Err(SourceFault::new(Step::Settings, "this client cannot publish", "use another node")) })
+    }
+
     /// Tells the operator that mail for an address would loop between Exchange and this server.
     fn report_loop<'a>(&'a self, source: &'a SourceName, address: &'a Address) -> BoxFuture<'a, ()>;
+}
+
+/// What a publication would do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Publication {
+    /// The changes.
+    pub changes: Vec<String>,
+    /// Accounts that are left out, with the reason.
+    pub conflicts: Vec<String>,
+    /// Why the changes need the permission for removals.
+    pub refusal: Option<String>,
+    /// The changes as LDIF.
+    pub ldif: String,
 }
 
 /// Verifies recipients at another mail server, with RCPT.

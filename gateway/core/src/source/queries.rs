@@ -56,6 +56,20 @@ impl StoreClient {
         }
     }
 
+    /// The OU in which local accounts are published.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn publication(&self, name: &SourceName) -> Result<Option<String>, StoreError> {
+        if self.store().level(GroupId::DIRECTORY) < Level::SIXTH {
+            return Ok(None);
+        }
+        match self.query_source(SourceQuery::Publication(name.clone()), Freshness::Now).await? {
+            SourceAnswer::Publication(unit) => Ok(unit),
+            other => Err(unexpected(other)),
+        }
+    }
+
     /// All entries of a source.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use super::{
     ber::{self, BOOLEAN, INTEGER, Reader, SEQUENCE, STRING},
 };
 
-const PAGING: &str = "1.2.840.113556.1.4.319";
+pub(crate) const PAGING: &str = "1.2.840.113556.1.4.319";
 const SHOW_DELETED: &str = "1.2.840.113556.1.4.417";
 const NOTIFICATION: &str = "1.2.840.113556.1.4.528";
 const DIRSYNC: &str = "1.2.840.113556.1.4.841";

@@ -4,8 +4,8 @@
 
 use super::{Malformed, ber};
 
-/// Nesting of a filter's text.
-const DEPTH_MAX: usize = 32;
+/// Nesting of a filter.
+pub(super) const DEPTH_MAX: usize = 32;
 
 /// A filter.
 #[derive(Clone, PartialEq, Eq, Debug)]

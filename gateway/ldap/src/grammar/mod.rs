@@ -5,8 +5,10 @@
 pub mod ber;
 pub mod control;
 pub mod filter;
+pub mod incoming;
 pub mod request;
 pub mod response;
+pub mod update;
 
 /// Why bytes or a text are not valid LDAP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

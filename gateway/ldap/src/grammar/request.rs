@@ -4,7 +4,11 @@ use super::{
     ber::{self, ENUMERATED, INTEGER, SEQUENCE},
     control::Control,
     filter::Filter,
+    update::Update,
 };
+
+/// The name of the extended request.
+pub(crate) const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
 
 /// A request. No `Debug`: a bind has a password.
 #[derive(Clone, Copy)]
@@ -15,6 +19,8 @@ pub enum Request<'a> {
     Search(&'a Search, &'a [Control]),
     /// StartTLS.
     StartTls,
+    /// A change to an entry.
+    Update(&'a Update),
 }
 
 /// A search.
@@ -76,7 +82,8 @@ impl Request<'_> {
                 fields.push(search.encode());
                 fields.extend((!controls.is_empty()).then(|| ber::container(0xa0, &controls)));
             }
-            Self::StartTls => fields.push(ber::element(0x77, &ber::element(0x80, b"1.3.6.1.4.1.1466.20037"))),
+            Self::StartTls => fields.push(ber::element(0x77, &ber::element(0x80, START_TLS.as_bytes()))),
+            Self::Update(update) => fields.push(update.encode()),
         }
         ber::container(SEQUENCE, &fields)
     }

@@ -12,8 +12,8 @@ use super::{
 const VALUES_MAX: usize = 250_000;
 const ENTRY: u8 = 0x64;
 const REFERENCE: u8 = 0x73;
-/// The last responses to a bind, a search and an extended request.
-const RESULTS: [u8; 3] = [0x61, 0x65, 0x78];
+/// The last responses to a bind, a search, an extended request, and the four kinds of changes.
+const RESULTS: [u8; 7] = [0x61, 0x65, 0x78, 0x67, 0x69, 0x6b, 0x6d];
 const CONTROLS: u8 = 0xa0;
 
 /// A message of a server.

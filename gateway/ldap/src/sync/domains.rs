@@ -43,6 +43,13 @@ impl Domains {
         Address::new(address.local(), domain.clone()).ok()
     }
 
+    /// Whether an entry is the contact that stands for a local account.
+    pub(super) fn is_own_contact(&self, entry: &Entry) -> bool {
+        entry.has_mark
+            && entry.class == Class::Contact
+            && entry.addresses.first().is_some_and(|address| self.local_form(address).is_some())
+    }
+
     /// Whether Exchange delivers or expands mail for an entry.
     pub(crate) fn is_on_exchange(&self, entry: &Entry) -> bool {
         match (entry.class, &entry.target) {

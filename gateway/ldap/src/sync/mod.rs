@@ -5,10 +5,12 @@
 //! the lease is handed over: another gateway begins with a full read, and finds nothing left to do for what was applied.
 
 mod apply;
+mod cards;
 mod changes;
 mod domains;
 mod mirror;
 mod plan;
+pub(crate) mod publication;
 mod read;
 mod relations;
 mod session;
@@ -18,8 +20,8 @@ mod tests;
 use std::time::Duration;
 
 use securanet_gateway::{
-    client::StoreClient,
     clock,
+    contacts::AddressBooks,
     model::{
         Freshness, StoreError,
         directory::DirectoryReply,
@@ -82,15 +84,15 @@ async fn keep_lease(ldap: &Ldap, servers: &Servers) {
 }
 
 /// What a full run would do now.
-pub(crate) async fn dry_run(store: &StoreClient, servers: &Servers) -> Result<SyncReport, SourceFault> {
+pub(crate) async fn dry_run(books: &AddressBooks, servers: &Servers) -> Result<SyncReport, SourceFault> {
     let mirror = Mirror::read(servers, &mut servers.open().await?).await?;
-    Run { store, source: &servers.source, mirror: &mirror, by: None, allow_removals: false }
-        .execute()
-        .await
-        .map_err(store_fault)
+    let run = Run { store: books.store(), source: &servers.source, mirror: &mirror, by: None, allow_removals: false };
+    let mut report = run.execute().await.map_err(store_fault)?;
+    cards::update(books, (&servers.source, &mirror), true, &mut report).await.map_err(store_fault)?;
+    Ok(report)
 }
 
 /// A failure of the directory group during a run.
-pub(crate) fn store_fault(error: StoreError) -> SourceFault {
+pub(crate) fn store_fault(error: impl std::fmt::Display) -> SourceFault {
     SourceFault::new(Step::Search, format!("the directory group failed: {error}"), "see `securanet status`")
 }

@@ -104,6 +104,10 @@ impl Inputs<'_> {
     }
 
     fn contact(&self, entry: &Entry, addresses: &mut Vec<Address>) -> Option<EntryKind> {
+        if self.domains.is_own_contact(entry) {
+            // Its addresses exist here. As a contact it can still be a member of groups, and have X500 names.
+            return std::mem::take(addresses).into_iter().next().map(EntryKind::Contact);
+        }
         let target = entry.target.as_ref().or(entry.addresses.first())?;
         let target = self.domains.local_form(target).unwrap_or_else(|| target.clone());
         addresses.retain(|address| *address != target);
@@ -186,7 +190,14 @@ impl Inputs<'_> {
         if !self.mirror.entries.values().any(|entry| entry.class == Class::User && !entry.addresses.is_empty()) {
             return Some("the search found no user with an address".to_owned());
         }
-        let (accounts, others): (Vec<_>, Vec<_>) = self.stored.values().partition(|stored| stored.account.is_some());
+        // The removal of published contacts has had its own check.
+        let is_own_contact = |stored: &&StoredEntry| {
+            let values =
+                stored.values.as_ref().filter(|values| values.addresses.is_empty() && stored.account.is_none());
+            values.and_then(EntryValues::target).is_some_and(|target| self.domains.local_form(target).is_some())
+        };
+        let counted = self.stored.values().filter(|stored| !is_own_contact(stored));
+        let (accounts, others): (Vec<_>, Vec<_>) = counted.partition(|stored| stored.account.is_some());
         let deactivated = accounts
             .iter()
             .filter(|stored| !is_missing(stored.values.as_ref()) && is_missing(plan.values.get(&stored.id)));
@@ -196,9 +207,14 @@ impl Inputs<'_> {
             (removed.count(), others.len(), "remove", "other entries"),
         ]
         .into_iter()
-        .find(|(count, of, ..)| *count > REMOVALS_ALLOWED.0 && count * 100 > of * REMOVALS_ALLOWED.1)
+        .find(|(count, of, ..)| is_too_many(*count, *of))
         .map(|(count, of, verb, what)| format!("the run would {verb} {count} of {of} {what}"))
     }
+}
+
+/// Whether a run needs the operator's permission to remove so many of the entries.
+pub(super) const fn is_too_many(count: usize, of: usize) -> bool {
+    count > REMOVALS_ALLOWED.0 && count * 100 > of * REMOVALS_ALLOWED.1
 }
 
 impl Plan {

@@ -17,8 +17,9 @@ use tokio::{
 use super::{
     RETRY_PAUSE_MIN,
     apply::Run,
-    changes,
+    cards, changes,
     mirror::{Mirror, Update},
+    publication::{self, Wanted},
     store_fault,
 };
 use crate::{
@@ -44,6 +45,8 @@ pub(super) struct Session<'a> {
     ldap: &'a Ldap,
     servers: &'a Servers,
     mirror: Option<Mirror>,
+    /// What the last run had to publish.
+    published: Option<Wanted>,
     updates: watch::Receiver<()>,
     next_poll: Instant,
     next_full_read: Instant,
@@ -53,7 +56,16 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(super) fn new(ldap: &'a Ldap, servers: &'a Servers) -> Self {
         let (updates, now) = (ldap.known.updates(), Instant::now());
-        Self { ldap, servers, mirror: None, updates, next_poll: now, next_full_read: now, next_run: now }
+        Self {
+            ldap,
+            servers,
+            mirror: None,
+            published: None,
+            updates,
+            next_poll: now,
+            next_full_read: now,
+            next_run: now,
+        }
     }
 
     /// Returns when no server responds any more, so that a gateway that reaches one takes over.
@@ -115,13 +127,22 @@ impl<'a> Session<'a> {
                 self.next_poll = Instant::now();
             }
             // A request, or a change here that may have resolved a conflict.
-            _ = self.updates.changed() => self.next_run = self.next_run.min(self.next_poll),
+            _ = self.updates.changed() => {
+                self.next_run = self.next_run.min(self.next_poll);
+                if self.published.is_some() {
+                    sleep(NOTIFICATION_DELAY).await;
+                }
+            }
         }
     }
 
     async fn step(&mut self, state: &SourceState, reader: &mut Reader) -> Result<(), SourceFault> {
         let now = Instant::now();
         let is_requested = state.requested > state.completed;
+        let wanted = publication::wanted(&self.ldap.books, &self.servers.source).await.map_err(store_fault)?;
+        if wanted != self.published {
+            (self.published, self.next_poll, self.next_run) = (wanted, now, now);
+        }
         let update = match &mut self.mirror {
             Some(_) if is_requested || self.next_full_read <= now => Update::NeedsFullRead,
             Some(mirror) if self.next_poll <= now => mirror.update(self.servers, reader).await?,
@@ -144,7 +165,13 @@ impl<'a> Session<'a> {
             by: Some(self.ldap.worker),
             allow_removals: is_requested && state.allow_removals,
         };
-        let report = run.execute().await.map_err(store_fault)?;
+        let mut report = run.execute().await.map_err(store_fault)?;
+        if report.failure.is_none() {
+            cards::update(&self.ldap.books, (source, mirror), false, &mut report).await.map_err(store_fault)?;
+        }
+        if let Some(wanted) = self.published.as_ref().filter(|_| report.failure.is_none()) {
+            publication::run((self.servers, reader), (mirror, wanted), run.allow_removals, &mut report).await?;
+        }
         if report.failure.is_some() {
             self.next_full_read = self.next_full_read.min(now + RETRY_PAUSE_MAX);
         }

@@ -159,6 +159,11 @@ impl Submitter {
         self.policies.copy_to_sent.then_some((place, self.outbound_queue.tenant))
     }
 
+    /// Its account, if it has logged in.
+    pub(crate) const fn account(&self) -> Option<&Arc<directory::Account>> {
+        if let Principal::Account(account) = &self.principal { Some(account) } else { None }
+    }
+
     /// Whether it is authenticated (RFC 3848).
     pub(crate) const fn is_authenticated(&self) -> bool {
         matches!(self.principal, Principal::Account(_))

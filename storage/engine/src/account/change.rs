@@ -24,7 +24,7 @@ use crate::{
 
 /// The reason why a command stopped.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// The command is refused; its changes are rolled back.
     Refused(AccountRefusal),
     /// The replica must stop.

@@ -16,6 +16,7 @@
 //! Not here: permissions (gateways), message contents (the store's front end), other references to blobs (queue).
 
 mod append;
+pub(crate) mod attached;
 mod blobs;
 mod change;
 mod change_log;
@@ -51,14 +52,15 @@ use securanet_model::{
     request::{DomainUsage, Totals},
 };
 
-use self::{
-    change::{Change, Step, Stop},
-    tables::AccountKeys,
-};
 pub(crate) use self::{
+    change::Stop,
     copies::stalled as stalled_copies,
     cost::{Cost, cost, new_message_rows},
     recover::{ids, recover},
+};
+use self::{
+    change::{Change, Step},
+    tables::AccountKeys,
 };
 use crate::{
     EngineError,

@@ -125,7 +125,9 @@ fn changed_uids(
 }
 
 fn content(view: &ReadView<'_>, keys: AccountKeys, email: EmailId) -> Result<Option<MessageContent>, EngineError> {
-    let Some(head) = view.get_record::<EmailHead>(&keys.email(Table::Email, email))? else { return Ok(None) };
+    let Some(head) = view.get_record::<EmailHead>(&keys.email(Table::Email, email))? else {
+        return super::attached::content(view, keys, email);
+    };
     let content: EmailContent =
         view.get_record(&keys.email(Table::EmailContent, email))?.ok_or_else(|| missing(keys, email))?;
     let blobs: Option<Vec<BlobId>> = match head.blobs {

@@ -70,6 +70,7 @@ fn recover_one(tx: &mut Tx<'_>, stamp: UnixMillis, account: AccountId, row: Acco
         rows.push((MailboxId::new(fields.u32()?), row));
         Ok(std::ops::ControlFlow::Continue(()))
     })?;
+    crate::contacts::recover(tx, Some(account))?;
     let mut change = Change::begin(tx, stamp, keys, row);
     change.tx.delete_range(keys.changes_after(change.row.changes_floor));
     change.row.changes = 0;

@@ -21,6 +21,8 @@
 //! | `DuplicateDelivery` | day, account, keyed hash | the delivery's stamp | four days of deliveries |
 //! | `SentCopy` | account, keyed hash of a Message-ID | [`records::SentCopy`] | `sent::REMEMBERED_MAX` |
 //! | `Copy` | account, copy, part u8 | 0: the plan; 1: the progress | 2 a copy in steps |
+//! | `Contacts` | account, kind, fields | see `crate::contacts` | `ACCOUNT_CARDS_MAX` cards |
+//! | `AttachedContent` | account, email | size and recipe | 1 a card |
 //! | `DomainUsage` | domain | [`records::DomainUsageRow`] | 1 a domain |
 //! | `AccountsGroup` | | [`records::GroupRow`] | 1 |
 //!
@@ -46,7 +48,7 @@ use securanet_model::{AccountId, EmailId, KeyedHash, MailboxId, MailboxName, Mod
 use crate::keys::{Key, Space, Table};
 
 /// The tables whose keys begin with the account. Their rows are deleted with it.
-pub(super) const OF_ONE_ACCOUNT: [Table; 18] = [
+pub(super) const OF_ONE_ACCOUNT: [Table; 20] = [
     Table::AccountState,
     Table::Mailbox,
     Table::MailboxCounters,
@@ -65,6 +67,8 @@ pub(super) const OF_ONE_ACCOUNT: [Table; 18] = [
     Table::MaildropLock,
     Table::SentCopy,
     Table::Copy,
+    Table::Contacts,
+    Table::AttachedContent,
 ];
 
 /// Builds the keys of one account.

@@ -15,7 +15,7 @@ use crate::harness::START;
 
 const GATEWAY: WorkerId = WorkerId([9; 16]);
 
-fn source(name: &str, kind: SourceKind, exchange: Exchange) -> SourceCommand {
+pub(super) fn source(name: &str, kind: SourceKind, exchange: Exchange) -> SourceCommand {
     SourceCommand::Put(Box::new(Source {
         name: name.parse().unwrap(),
         kind,

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     AccountId, Address,
+    contacts::LocalEntry,
     directory::{Credentials, DirectoryCommand},
     outbound::WorkerId,
 };
@@ -68,6 +69,8 @@ pub enum SourceCommand {
     TakeLease(SourceName, WorkerId),
     /// A change by the gateway that has the lease; refused if another one has taken it since.
     Sync(SourceName, WorkerId, Box<SyncChange>),
+    /// Sets the OU in which local accounts are published as contacts; `None` ends the publication.
+    Publish(SourceName, Option<String>),
 }
 
 /// A change by a run. Each is applied completely or not at all, and may be repeated.
@@ -93,7 +96,8 @@ impl SourceCommand {
             | Self::Link { .. }
             | Self::Release(..)
             | Self::RequestSync { .. }
-            | Self::StopSync(_) => true,
+            | Self::StopSync(_)
+            | Self::Publish(..) => true,
             Self::Sync(_, _, change) => !matches!(**change, SyncChange::Finish(..)),
             Self::CacheVerifier { .. }
             | Self::ClaimBind(..)
@@ -134,6 +138,10 @@ pub enum SourceQuery {
     },
     /// For each address, the route to its mailbox on Exchange.
     Routes(Vec<Address>),
+    /// A page of the accounts and lists that no source manages, after this address; from level 6 on.
+    Local(Option<Address>),
+    /// The OU in which local accounts are published; from level 6 on.
+    Publication(SourceName),
 }
 
 /// The answer to a [`SourceQuery`] of the same name.
@@ -155,6 +163,10 @@ pub enum SourceAnswer {
     Recipient(RecipientRule),
     /// `None` for an address that is not on Exchange.
     Routes(Vec<Option<String>>),
+    /// The page, and the address after which the next one begins.
+    Local(Vec<LocalEntry>, Option<Address>),
+    /// `None` if nothing is published.
+    Publication(Option<String>),
 }
 
 /// What a login needs while sources exist.

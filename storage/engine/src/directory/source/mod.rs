@@ -5,6 +5,7 @@
 
 mod entries;
 mod links;
+mod local;
 mod relations;
 pub(super) mod routing;
 mod rows;
@@ -41,6 +42,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &SourceCommand)
         C::RequestSync { source, allow_removals } => sources::request_sync(tx, source, *allow_removals)?,
         C::StopSync(source) => sources::stop_sync(tx, source)?,
         C::TakeLease(source, by) => sources::take_lease(tx, clock, source, *by)?,
+        C::Publish(source, unit) => sources::publish(tx, source, unit.as_deref())?,
         C::Sync(source, by, change) => {
             sources::check_lease(&tx.view(), source, *by)?;
             synchronise(tx, clock, source, change)?;
@@ -70,6 +72,10 @@ pub(super) fn answer(view: &ReadView<'_>, query: &SourceQuery) -> Result<SourceA
         Q::Existing(wanted) => A::Existing(existing(view, wanted)?),
         Q::Recipient { address, sender } => A::Recipient(routing::rule(view, address, sender.as_ref())?),
         Q::Routes(wanted) => A::Routes(routing::routes(view, wanted)?),
+        Q::Local(after) => local::page(view, after.as_ref()).map(|(entries, next)| A::Local(entries, next))?,
+        Q::Publication(source) => {
+            A::Publication(view.get_record(&rows::of_text(view, rows::Kind::Publication, source.as_str()))?)
+        }
     })
 }
 

@@ -37,6 +37,8 @@ pub(super) enum Kind {
     BindClaim = 9,
     /// `domain text 0 | local part text`: the restrictions of a list.
     Restrictions = 10,
+    /// `source text`: the DN of the OU in which local accounts are published.
+    Publication = 11,
 }
 
 /// An entry. The relations of a list are in the list's own rows.

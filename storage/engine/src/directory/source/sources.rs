@@ -26,6 +26,8 @@ use crate::{
 
 /// Size of a source's state: its report and its problems.
 const STATE_BYTES_MAX: usize = 1024 * 1024;
+/// Size of the DN of an OU.
+const UNIT_BYTES_MAX: usize = 1024;
 
 pub(super) fn all(view: &ReadView<'_>) -> Result<Vec<Source>, EngineError> {
     let mut sources = Vec::new();
@@ -80,7 +82,7 @@ pub(super) fn delete(tx: &mut Tx<'_>, name: &SourceName) -> Result<(), Failure> 
     for (key, _) in tx.view().scan(&domains, Direction::Forward, usize::MAX)? {
         tx.delete(key);
     }
-    for kind in [Kind::Source, Kind::State] {
+    for kind in [Kind::Source, Kind::State, Kind::Publication] {
         tx.delete(rows::of_text(&tx.view(), kind, name.as_str()));
     }
     Ok(())
@@ -105,6 +107,17 @@ fn change_state(tx: &mut Tx<'_>, name: &SourceName, change: impl FnOnce(&mut Sou
         return Err(too_many("bytes in the report and the problems of a source", STATE_BYTES_MAX).into());
     }
     tx.put(rows::of_text(&tx.view(), Kind::State, name.as_str()), value);
+    Ok(())
+}
+
+pub(super) fn publish(tx: &mut Tx<'_>, name: &SourceName, unit: Option<&str>) -> Result<(), Failure> {
+    must_exist(&tx.view(), name)?;
+    let key = rows::of_text(&tx.view(), Kind::Publication, name.as_str());
+    match unit {
+        Some(unit) if unit.len() > UNIT_BYTES_MAX => return Err(too_many("bytes in a DN", UNIT_BYTES_MAX).into()),
+        Some(unit) => tx.put_record(key, unit),
+        None => tx.delete(key),
+    }
     Ok(())
 }
 

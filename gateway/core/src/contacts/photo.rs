@@ -1,0 +1,66 @@
+//! Stores the photo of a card as a blob, and puts it back when the card is read.
+//!
+//! The longest line of a card is cut out if it is large. It takes the way of a message's body, so it is replicated,
+//! collected and scrubbed like one, and is not transferred again when another line of the card changes.
+
+use securanet_model::{
+    StoreError,
+    contacts::{Card, NewCard, Photo},
+    limits::BLOB_PART_SIZE_BYTES_MIN,
+};
+
+use super::{AddressBooks, BookOwner, tag_of, vcard};
+
+/// The header of the message whose body is the line.
+const HEADER: &[u8] = b"Content-Type: application/octet-stream\r\n\r\n";
+
+/// The line of a photo, logo or sound that is large enough for a blob, with its offset.
+fn large_line(text: &str) -> Option<(usize, &str)> {
+    let is_media = |line: &str| {
+        let name = line.split([';', ':']).next().and_then(|name| name.rsplit('.').next()).unwrap_or_default();
+        ["PHOTO", "LOGO", "SOUND"].iter().any(|media| media.eq_ignore_ascii_case(name))
+    };
+    let large = vcard::lines(text).filter(|(_, line)| line.len() as u64 >= BLOB_PART_SIZE_BYTES_MIN && is_media(line));
+    large.max_by_key(|(_, line)| line.len())
+}
+
+impl AddressBooks {
+    /// A card for a command, after its photo was made durable.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn prepare(&self, owner: BookOwner, uid: &str, text: &str) -> Result<Box<NewCard>, StoreError> {
+        let mut card =
+            Card { uid: uid.to_owned(), tag: tag_of(text, None), text: text.to_owned(), photo: None, domain: None };
+        if let (BookOwner::Account(_, tenant), Some((start, line))) = (owner, large_line(text))
+            && let (Ok(offset), Ok(size_bytes)) = (start.try_into(), line.len().try_into())
+        {
+            let mut sink = self.store.store().put(tenant, Vec::new(), Some((HEADER.len() + line.len()) as u64)).await?;
+            sink.write(&[HEADER, line.as_bytes()].concat()).await?;
+            card.photo = Some(Photo { offset, size_bytes, content: sink.finish().await?.message });
+            card.text.replace_range(start..start + line.len(), "");
+        }
+        Ok(Box::new(card))
+    }
+
+    /// The text of a card as it was stored.
+    ///
+    /// # Errors
+    /// [`StoreError::NotFound`] if the card has been replaced since it was read.
+    pub async fn text(&self, owner: BookOwner, card: &Card) -> Result<String, StoreError> {
+        let (BookOwner::Account(place, _), Some(photo)) = (owner, &card.photo) else { return Ok(card.text.clone()) };
+        let content = self.store.store().open(place.group, place.account, photo.content).await?;
+        let (before, after) = card.text.split_at_checked(photo.offset as usize).unwrap_or_default();
+        let (mut text, mut at) = (before.as_bytes().to_vec(), HEADER.len() as u64);
+        while at < content.size_bytes()
+            && let piece = content.read(at..content.size_bytes()).await?
+            && !piece.is_empty()
+        {
+            at += piece.len() as u64;
+            text.extend_from_slice(&piece);
+        }
+        text.extend_from_slice(after.as_bytes());
+        let text = String::from_utf8(text).ok().filter(|text| tag_of(text, card.domain.as_ref()) == card.tag);
+        text.ok_or_else(|| StoreError::Damaged(format!("the photo of card {:?} does not match its tag", card.uid)))
+    }
+}

@@ -1,0 +1,82 @@
+//! The resources and their paths. Paths have the account's id, which stays when its address changes.
+//!
+//! | path | resource |
+//! |---|---|
+//! | `/dav/` | the start of discovery |
+//! | `/dav/principals/ID/` | the user |
+//! | `/dav/addressbooks/ID/` | the user's books |
+//! | `/dav/addressbooks/ID/BOOK/` | one of them; `company` is the company address list |
+//! | `/dav/directory/` | the company address list for searches |
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use securanet_gateway::model::{AccountId, contacts::COMPANY_BOOK};
+
+pub(crate) const ROOT: &str = "/dav/";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'@');
+
+/// An address book.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum BookPath {
+    Personal(String),
+    /// The company address list, for synchronisation.
+    Company,
+    /// The same for searches (draft-daboo-carddav-directory-gateway).
+    Directory,
+}
+
+impl BookPath {
+    /// Its name in the store.
+    pub(crate) fn name(&self) -> &str {
+        if let Self::Personal(name) = self { name } else { COMPANY_BOOK }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Resource {
+    Root,
+    Principal,
+    Home,
+    Book(BookPath),
+    Card(BookPath, String),
+}
+
+impl Resource {
+    /// From a path or URL; `None` also for the resources of other accounts.
+    pub(crate) fn parse(href: &str, account: AccountId) -> Option<Self> {
+        let path = if href.starts_with('/') { href } else { href.split_once("://")?.1.split_once('/')?.1 };
+        let decode = |segment| percent_decode_str(segment).decode_utf8().ok();
+        let segments: Vec<_> =
+            path.split('/').filter(|segment| !segment.is_empty()).take(6).map(decode).collect::<Option<_>>()?;
+        let (segments, id): (Vec<&str>, _) = (segments.iter().map(AsRef::as_ref).collect(), account.to_string());
+        let (book, rest) = match segments[..] {
+            [] | ["dav"] => return Some(Self::Root),
+            ["dav", "principals", own] if own == id => return Some(Self::Principal),
+            ["dav", "addressbooks", own] if own == id => return Some(Self::Home),
+            ["dav", "addressbooks", own, COMPANY_BOOK, ref rest @ ..] if own == id => (BookPath::Company, rest),
+            ["dav", "addressbooks", own, book, ref rest @ ..] if own == id => {
+                (BookPath::Personal(book.to_owned()), rest)
+            }
+            ["dav", "directory", ref rest @ ..] => (BookPath::Directory, rest),
+            _ => return None,
+        };
+        match rest {
+            [] => Some(Self::Book(book)),
+            [card] => Some(Self::Card(book, (*card).to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Its path, which needs no escaping in XML.
+    pub(crate) fn href(&self, account: AccountId) -> String {
+        match self {
+            Self::Root => ROOT.to_owned(),
+            Self::Principal => format!("{ROOT}principals/{account}/"),
+            Self::Home => format!("{ROOT}addressbooks/{account}/"),
+            Self::Book(BookPath::Directory) => format!("{ROOT}directory/"),
+            Self::Book(book) => format!("{ROOT}addressbooks/{account}/{}/", utf8_percent_encode(book.name(), ESCAPED)),
+            Self::Card(book, name) => {
+                format!("{}{}", Self::Book(book.clone()).href(account), utf8_percent_encode(name, ESCAPED))
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Logins with the Basic scheme (RFC 7617).
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use futures::FutureExt;
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{self, HeaderValue},
+};
+use parking_lot::Mutex;
+use securanet_gateway::login::{Authenticator, Login, LoginError, SaslContext};
+use subtle::ConstantTimeEq;
+use zeroize::Zeroizing;
+
+use crate::Response;
+
+/// The logins of one connection. Clients repeat their password in each request; it is checked when it changes, and after
+/// the account's credentials have changed.
+pub(crate) struct Logins {
+    context: SaslContext,
+    last: Mutex<Option<(HeaderValue, Login)>>,
+}
+
+impl Logins {
+    pub(crate) fn new(context: SaslContext) -> Self {
+        Self { context, last: Mutex::default() }
+    }
+
+    /// The login of a request, or the response that refuses it.
+    pub(crate) async fn check(&self, authenticator: &Authenticator, headers: &HeaderMap) -> Result<Login, Response> {
+        // No challenge, so that the client does not send a password.
+        if !self.context.is_private() {
+            return Err(Response::text(StatusCode::FORBIDDEN, LoginError::PrivacyRequired));
+        }
+        let field =
+            headers.get(header::AUTHORIZATION).ok_or_else(|| challenge("log in with your address and password"))?;
+        let last = self.last.lock().clone().filter(|(known, _)| known.as_bytes().ct_eq(field.as_bytes()).into());
+        if let Some((_, login)) = last.filter(|(_, login)| login.ended().now_or_never().is_none()) {
+            return Ok(login);
+        }
+        let (user, password) =
+            credentials(field.as_bytes()).ok_or_else(|| challenge("only the Basic scheme is supported"))?;
+        let login = authenticator
+            .password(&user, password.as_bytes(), self.context.peer)
+            .await
+            .map_err(|error| refusal(&error))?;
+        *self.last.lock() = Some((field.clone(), login.clone()));
+        Ok(login)
+    }
+}
+
+/// User name and password. Some clients ignore the challenge's charset and send ISO 8859-1 (RFC 7617 B.2).
+pub(crate) fn credentials(field: &[u8]) -> Option<(String, Zeroizing<String>)> {
+    let (scheme, encoded) = std::str::from_utf8(field).ok()?.trim().split_once(' ')?;
+    let bytes =
+        Zeroizing::new(BASE64_STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?);
+    let latin1 = |_| bytes.iter().copied().map(char::from).collect();
+    let text: Zeroizing<String> = Zeroizing::new(std::str::from_utf8(&bytes).map_or_else(latin1, str::to_owned));
+    text.split_once(':').map(|(user, password)| (user.to_owned(), Zeroizing::new(password.to_owned())))
+}
+
+fn challenge(text: impl std::fmt::Display) -> Response {
+    Response::text(StatusCode::UNAUTHORIZED, text)
+        .with(header::WWW_AUTHENTICATE, "Basic realm=\"SecuraNET Mail\", charset=\"UTF-8\"")
+}
+
+/// Only 401 makes a client discard its password.
+fn refusal(error: &LoginError) -> Response {
+    match error {
+        LoginError::TooManyAttempts { retry_after } => Response::text(StatusCode::TOO_MANY_REQUESTS, error)
+            .with(header::RETRY_AFTER, &retry_after.as_secs().max(1).to_string()),
+        LoginError::TooManySessions => Response::text(StatusCode::TOO_MANY_REQUESTS, error),
+        LoginError::SourceUnavailable => Response::text(StatusCode::SERVICE_UNAVAILABLE, error),
+        LoginError::Store(error) => Response::unavailable(error),
+        _ => challenge(error),
+    }
+}

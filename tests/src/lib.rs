@@ -6,6 +6,7 @@
 
 pub mod attacks;
 pub mod cluster;
+pub mod contacts;
 pub mod container;
 pub mod dialogue;
 pub mod figures;

@@ -19,7 +19,7 @@ use crate::{
 pub const WINDOWS_PASSWORD: &str = "Secret.Pa55";
 const ADMINISTRATOR_PASSWORD: &str = "Passw0rd.Adm1n";
 
-fn script(name: &str, words: &[&str]) -> Command {
+pub(crate) fn script(name: &str, words: &[&str]) -> Command {
     let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("rivals/directories").join(name));
     command.args(words);
     command

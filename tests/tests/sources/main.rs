@@ -1,6 +1,7 @@
 //! Coexistence with Active Directory, OpenLDAP and Exchange, against real servers; Postfix plays Exchange.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod contacts;
 mod exchange;
 mod faulty_server;
 mod gateway;

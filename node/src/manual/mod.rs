@@ -17,6 +17,8 @@ page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(sources, "sources.md");
 page!(exchange, "exchange.md");
+page!(contacts, "contacts.md");
+page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");
 page!(enrolment, "enrolment.md");
@@ -78,4 +80,5 @@ pub mod adr {
     page!(adr_0031_nodes_manage_their_membership, "adr/0031-nodes-manage-their-membership.md");
     page!(adr_0032_gateways_cache_message_lists, "adr/0032-gateways-cache-message-lists.md");
     page!(adr_0033_sources_are_copied_into_the_directory, "adr/0033-sources-are-copied-into-the-directory.md");
+    page!(adr_0034_gateways_search_copies_of_address_books, "adr/0034-gateways-search-copies-of-address-books.md");
 }

@@ -16,7 +16,6 @@ use crate::{
     outbound::{Origin, OutboundCommand},
     policy,
     request::{Command, Execute},
-    source::SourceCommand,
 };
 
 /// A level; higher ones include all lower ones.
@@ -32,12 +31,11 @@ impl Level {
     pub const THIRD: Self = Self(3);
     /// Adds [`crate::lifecycle`]: its commands, queries and table.
     pub const FOURTH: Self = Self(4);
-    /// Adds [`crate::source`]: its commands, queries, table and policies, and mail that is relayed to Exchange.
+    /// Adds [`crate::source`] and [`crate::contacts`]: their commands, queries, tables and policies, and mail that is
+    /// relayed to Exchange.
     pub const FIFTH: Self = Self(5);
-    /// Adds [`crate::contacts`]: its commands, queries, tables and policies, and the publication in a source.
-    pub const SIXTH: Self = Self(6);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::SIXTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     /// A level by its number.
     #[must_use]
@@ -71,8 +69,7 @@ impl Command {
         match self {
             Self::Account(_, command) => command.level(),
             Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
-            Self::Contacts(..) | Self::Directory(DirectoryCommand::Source(SourceCommand::Publish(..))) => Level::SIXTH,
-            Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
+            Self::Contacts(..) | Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
             Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
             Self::Outbound(OutboundCommand::Accept(acceptance))
             | Self::Outbound(OutboundCommand::Report { message: Some(acceptance), .. })

@@ -364,8 +364,7 @@ pub fn find(key: &str) -> Option<&'static Policy> {
 #[must_use]
 pub fn level(key: &str) -> Level {
     match key.split_once('.') {
-        Some(("source", _)) => Level::FIFTH,
-        Some(("contacts", _)) => Level::SIXTH,
+        Some(("source" | "contacts", _)) => Level::FIFTH,
         _ => Level::FIRST,
     }
 }

@@ -76,7 +76,7 @@ fn needle_ignores_case_and_accents_and_knows_its_fields() {
 async fn copy_follows_pages_deletions_and_a_recovery() {
     let shards = Arc::new(Shards::default());
     let place = shards.add_account(1, 1, Quota::default());
-    shards.apply(place.group, vec![Command::RaiseLevel(Level::SIXTH)]);
+    shards.apply(place.group, vec![Command::RaiseLevel(Level::FIFTH)]);
     let (books, owner) =
         (AddressBooks::new(StoreClient::new(shards.clone())), BookOwner::Account(place, TenantId::new(1)));
     let open = async || {

@@ -61,7 +61,7 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn publication(&self, name: &SourceName) -> Result<Option<String>, StoreError> {
-        if self.store().level(GroupId::DIRECTORY) < Level::SIXTH {
+        if self.store().level(GroupId::DIRECTORY) < Level::FIFTH {
             return Ok(None);
         }
         match self.query_source(SourceQuery::Publication(name.clone()), Freshness::Now).await? {

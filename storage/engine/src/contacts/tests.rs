@@ -20,7 +20,7 @@ const ANN: AccountRef = AccountRef { id: AccountId::new(1), epoch: Epoch::new(0)
 
 fn shard(bytes_max: Option<u64>) -> Group {
     let (mut group, quota) = (Group::new(1), Quota { bytes_max, messages_max: None });
-    group.run(Command::RaiseLevel(Level::SIXTH));
+    group.run(Command::RaiseLevel(Level::FIFTH));
     group.run(Command::Account(
         ANN,
         AccountCommand::Provision { tenant: TenantId::new(7), domain: DomainId::new(1), quota },

@@ -32,14 +32,14 @@ fn format_of_personal_books_is_unchanged() {
     let provision =
         AccountCommand::Provision { tenant: TenantId::new(7), domain: DomainId::new(1), quota: Quota::default() };
     let changes = changes.map(|(book, change)| Command::Contacts(Owner::Account(account(1)), book.to_owned(), change));
-    let first = [Command::RaiseLevel(Level::SIXTH), Command::Account(account(1), provision)];
+    let first = [Command::RaiseLevel(Level::FIFTH), Command::Account(account(1), provision)];
     check(1, first.into_iter().chain(changes).collect(), include_str!("contacts.txt"));
 }
 
 #[test]
 fn format_of_company_books_is_unchanged() {
     let commands = vec![
-        Command::RaiseLevel(Level::SIXTH),
+        Command::RaiseLevel(Level::FIFTH),
         Command::Directory(DirectoryCommand::Initialise {
             cluster: [1; 16],
             content_key: [2; 32],

@@ -138,9 +138,9 @@ pub enum SourceQuery {
     },
     /// For each address, the route to its mailbox on Exchange.
     Routes(Vec<Address>),
-    /// A page of the accounts and lists that no source manages, after this address; from level 6 on.
+    /// A page of the accounts and lists that no source manages, after this address.
     Local(Option<Address>),
-    /// The OU in which local accounts are published; from level 6 on.
+    /// The OU in which local accounts are published.
     Publication(SourceName),
 }
 

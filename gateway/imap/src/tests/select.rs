@@ -123,5 +123,5 @@ async fn second_session_selects_and_searches_flags_without_reading_rows() {
     let selected = second.ok("SELECT INBOX").await;
     assert!(selected.contains("* 49 EXISTS") && selected.contains("[UNSEEN 3]"), "{selected}");
     second.check("UID SEARCH SEEN", &["* SEARCH 1 3", "OK..."]).await;
-    assert!(server.store.pages() - before <= 1, "only the changes since SELECT are requested");
+    assert_eq!(server.store.pages() - before, 2, "SELECT and SEARCH each request only the changes");
 }

@@ -7,7 +7,7 @@ use securanet_model::contacts::{Book, Card, CardChange};
 use super::{Contact, Index, Needle, vcard::VCard};
 
 /// Memory of an entry besides its texts.
-const ENTRY_BYTES: usize = 250;
+const ENTRY_BYTES: usize = 350;
 
 /// How far a reader has followed a book.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

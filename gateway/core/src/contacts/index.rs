@@ -30,11 +30,33 @@ const fn mark(field: Field) -> u8 {
     b'A' + field as u8
 }
 
+/// A Bloom filter of the sequences of two and three bytes in a text. It is stored in the tree of the cards, so a search
+/// passes over most cards without a cache miss for their text.
+#[derive(Debug, Default)]
+struct Grams([u64; 8]);
+
+impl Grams {
+    fn of(text: &[u8]) -> Self {
+        let mut words = [0; 8];
+        for gram in text.windows(2).chain(text.windows(3)) {
+            let hash = gram.iter().fold(1_u32, |hash, byte| (hash << 8) | u32::from(*byte)).wrapping_mul(0x9e37_79b1);
+            let bit = (hash >> 23) as usize;
+            words[bit / 64] |= 1 << (bit % 64);
+        }
+        Self(words)
+    }
+
+    fn includes(&self, other: &Self) -> bool {
+        self.0.iter().zip(&other.0).fold(0, |missing, (own, wanted)| missing | (wanted & !own)) == 0
+    }
+}
+
 /// The folded fields of a card.
 #[derive(Debug, Default)]
 pub struct Index {
     /// What the card stands for.
     pub kind: Kind,
+    grams: Grams,
     text: Box<str>,
 }
 
@@ -47,7 +69,7 @@ impl Index {
             text.extend([FIELD, mark(field).into(), VALUE]);
             text.push_str(&fold(value));
         }
-        Self { kind: contact.kind, text: text.into() }
+        Self { kind: contact.kind, grams: Grams::of(text.as_bytes()), text: text.into() }
     }
 
     /// The folded values of a field.
@@ -64,22 +86,26 @@ impl Index {
 #[derive(Debug)]
 pub struct Needle {
     finder: Finder<'static>,
+    grams: Grams,
     /// The marks of the fields that must begin with it; empty: it may be anywhere.
     marks: Vec<u8>,
 }
 
 impl Needle {
+    fn new(text: &str, marks: Vec<u8>) -> Self {
+        Self { finder: Finder::new(text).into_owned(), grams: Grams::of(text.as_bytes()), marks }
+    }
+
     /// Any field contains this folded text.
     #[must_use]
     pub fn anywhere(folded: &str) -> Self {
-        Self { finder: Finder::new(folded).into_owned(), marks: Vec::new() }
+        Self::new(folded, Vec::new())
     }
 
     /// One of these fields begins with this folded text.
     #[must_use]
     pub fn prefix(folded: &str, fields: &[Field]) -> Self {
-        let marks = fields.iter().copied().map(mark).collect();
-        Self { finder: Finder::new(&format!("{VALUE}{folded}")).into_owned(), marks }
+        Self::new(&format!("{VALUE}{folded}"), fields.iter().copied().map(mark).collect())
     }
 
     /// Alternatives, with those for the same text combined.
@@ -99,6 +125,7 @@ impl Needle {
     #[must_use]
     pub fn is_in(&self, index: &Index) -> bool {
         let text = index.text.as_bytes();
-        self.finder.find_iter(text).any(|at| self.marks.is_empty() || self.marks.contains(&text[at - 1]))
+        index.grams.includes(&self.grams)
+            && self.finder.find_iter(text).any(|at| self.marks.is_empty() || self.marks.contains(&text[at - 1]))
     }
 }

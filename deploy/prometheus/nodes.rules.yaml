@@ -57,6 +57,14 @@ groups:
           summary: "{{ $labels.instance }}: the new certificate of listener {{ $labels.listener }} cannot be used; the old one is still in use"
           action: "The log line `certificates not reloaded` has the reason."
           runbook: install.md#certificates
+      - alert: SecuranetAuthenticationResolverDown
+        expr: max by (instance) (securanet_authentication_resolver_down) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} accepts mail without checks of SPF, DKIM and DMARC: no DNS resolver responds"
+          action: "Restore the resolver, or add another one to `delivery.dns.servers`."
+          runbook: authentication.md#dns-outages
       - alert: SecuranetSourceFailing
         expr: max by (instance, source) (securanet_source_failing) == 1
         for: 5m

@@ -93,7 +93,7 @@ pub(crate) async fn domain(api: &AdminApi, action: Domain) -> Done {
             let made = api.json(Method::POST, "/v1/domains", Some(json!({ "name": name }))).await?;
             say!("domain {} added", text(&made["name"]));
         }
-        Domain::Dns { .. } => bail!("`securanet domain dns` needs the configuration file"),
+        Domain::Dns { .. } | Domain::Check { .. } => bail!("this command needs the configuration file"),
         Domain::List => {
             let columns = [
                 ("domain", "name"),

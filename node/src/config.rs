@@ -69,6 +69,9 @@ pub(crate) struct Config {
     /// Delivery of outbound mail.
     #[serde(default)]
     pub(crate) delivery: Delivery,
+    /// Checks of incoming mail.
+    #[serde(default)]
+    pub(crate) inspection: crate::inspection::Inspection,
     /// The log.
     #[serde(default)]
     pub(crate) log: Log,

@@ -21,7 +21,7 @@ use serde::Deserialize;
 use crate::{cluster::homes::Homes, own_addresses};
 
 /// The address of a resolver on this machine (RFC 1035 4.2).
-const LOCAL_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
+pub(crate) const LOCAL_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
 /// Configuration of the delivery of outbound mail.
 #[derive(Clone, Debug, Deserialize)]

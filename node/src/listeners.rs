@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     config::{self, BareNewline, Config, ListenerProtocol, Tls},
-    endpoints,
+    endpoints, inspection,
     local_submission::LocalSubmission,
     open_files,
 };
@@ -37,8 +37,11 @@ pub(crate) fn open(
 ) -> anyhow::Result<Vec<(String, SocketAddr)>> {
     let client = books.store();
     let authenticator = Authenticator::with_sources(client.clone(), LoginSettings::default(), Some(sources.clone()))?;
-    let smtp =
-        |service| Arc::new(Smtp::new(client.clone(), smtp_settings(config, service)).with_sources(sources.clone()));
+    let inspector = inspection::inspector(config)?;
+    let smtp = |service| {
+        let smtp = Smtp::new(client.clone(), smtp_settings(config, service));
+        Arc::new(smtp.with_sources(sources.clone()).with_inspector(inspector.clone()))
+    };
     let (mx, lmtp) = (smtp(Service::Exchange), smtp(Service::Lmtp));
     let submission =
         Smtp::submission(client.clone(), authenticator.clone(), smtp_settings(config, Service::Submission));

@@ -17,6 +17,7 @@ mod demo;
 mod digest;
 mod disk;
 mod dkim;
+mod domain_check;
 mod domain_records;
 mod endpoints;
 mod enrolment;
@@ -25,6 +26,7 @@ mod folder_names;
 mod forward;
 mod gateway_node;
 mod init;
+mod inspection;
 mod listeners;
 mod local_store;
 mod local_submission;
@@ -173,6 +175,9 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Preflight { level, target } => preflight::preflight(&AdminApi::of_node(&target.config)?, level).await,
         Command::Domain { action: cli::Domain::Dns { name }, target } => {
             domain_records::print(&target.config, &name).await
+        }
+        Command::Domain { action: cli::Domain::Check { name, address }, target } => {
+            domain_check::run(&target.config, &name, address).await
         }
         Command::Contact { action, target } => contact::run(&AdminApi::of_node(&target.config)?, action).await,
         Command::Domain { action, target } => commands::domain(&AdminApi::of_node(&target.config)?, action).await,

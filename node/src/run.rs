@@ -116,6 +116,7 @@ fn describe_metrics() {
     securanet_delivery::metric::describe();
     securanet_gateway::metric::describe();
     securanet_imap::metric::describe();
+    securanet_inspection::metric::describe();
     securanet_ldap::metric::describe();
     securanet_pop3::describe();
     securanet_raft::metric::describe();

@@ -86,6 +86,10 @@ fn cases() -> Vec<(&'static str, Vec<Series>)> {
         ("SecuranetNoStoreReports", one(("securanet_group_leader{group=\"1\"}", stays("1"), MISSING))),
         ("SecuranetNoTargets", one(("up{job=\"securanet\",instance=\"a\"}", stays("1"), MISSING))),
         ("SecuranetGroupStopped", group("securanet_group_stopped{instance=\"a\",group=\"1\"}", "0", "1")),
+        (
+            "SecuranetAuthenticationResolverDown",
+            group("securanet_authentication_resolver_down{instance=\"a\"}", "0", "1"),
+        ),
         ("SecuranetSourceFailing", group("securanet_source_failing{instance=\"a\",source=\"corp\"}", "0", "1")),
         ("SecuranetSourceSyncFailing", group("securanet_source_sync_failing{source=\"corp\"}", "0", "1")),
         // The tests begin at the time 0.

@@ -18,7 +18,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-smtp", &["securanet-gateway"]),
     ("securanet-imap", &["securanet-gateway", "securanet-text"]),
     ("securanet-pop3", &["securanet-gateway"]),
-    ("securanet-delivery", &["securanet-gateway"]),
+    ("securanet-dns", &["securanet-gateway"]),
+    ("securanet-inspection", &["securanet-gateway", "securanet-dns"]),
+    ("securanet-delivery", &["securanet-gateway", "securanet-dns"]),
     ("securanet-admin", &["securanet-gateway"]),
     ("securanet-ldap", &["securanet-gateway"]),
     ("securanet-web", &["securanet-gateway"]),
@@ -30,7 +32,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const ONLY_IN: &[(&str, &str)] = &[
     ("openraft", "securanet-raft"),
     ("rocksdb", "securanet-kv"),
-    ("hickory-resolver", "securanet-delivery"),
+    ("hickory-resolver", "securanet-dns"),
+    ("mail-auth", "securanet-inspection"),
     ("calcard", "securanet-gateway"),
     ("quick-xml", "securanet-dav"),
 ];

@@ -25,7 +25,12 @@ fn read(path: &str) -> anyhow::Result<String> {
 fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
     let outbound = &["gateway/delivery/src/metric.rs"][..];
     let cluster = &["raft/src/metric.rs", "node/src/report.rs", "node/src/run.rs", "node/src/survey.rs"][..];
-    let nodes = &["raft/src/metric.rs", "gateway/core/src/metric.rs", "gateway/ldap/src/metric.rs"][..];
+    let nodes = &[
+        "raft/src/metric.rs",
+        "gateway/core/src/metric.rs",
+        "gateway/ldap/src/metric.rs",
+        "gateway/inspection/src/metric.rs",
+    ][..];
     for (file, sources) in [
         ("prometheus/outbound.rules.yaml", outbound),
         ("grafana/outbound.json", outbound),

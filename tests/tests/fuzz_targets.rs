@@ -17,6 +17,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("securanet_ldap", "gateway/ldap"),
     ("securanet_web", "gateway/web"),
     ("securanet_dav", "gateway/dav"),
+    ("securanet_inspection", "gateway/inspection"),
     ("securanet_gateway", "gateway/core"),
     ("securanet_text", "storage/text"),
     ("securanet_blob", "storage/blob"),

@@ -6,14 +6,17 @@
 
 pub mod client;
 pub mod dkim;
-pub mod dns;
 pub mod fuzz;
 pub mod metric;
 pub mod outgoing;
 pub mod report;
 pub mod route;
 pub mod settings;
+#[cfg(test)]
+mod test_dns;
 pub mod tls;
 pub mod tls_report;
 pub mod verify;
 pub mod worker;
+
+pub use securanet_dns as dns;

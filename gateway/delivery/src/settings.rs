@@ -2,6 +2,9 @@
 
 use std::{net::AddrParseError, path::PathBuf};
 
+use securanet_dns::DnsSettingsError;
+pub(crate) use securanet_gateway::seconds;
+
 /// An invalid setting. Each error names the setting and the correction.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
@@ -56,32 +59,13 @@ pub enum SettingsError {
     },
 }
 
-/// Durations in settings: seconds, optionally with a fraction.
-pub(crate) mod seconds {
-    use std::time::Duration;
-
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub(crate) fn serialize<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_f64(time.as_secs_f64())
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        #[derive(Deserialize)]
-        #[serde(untagged)]
-        enum Number {
-            Whole(u64),
-            Fraction(f64),
-        }
-        let time = match Number::deserialize(deserializer)? {
-            Number::Whole(seconds) => Duration::from_secs(seconds),
-            Number::Fraction(seconds) => Duration::try_from_secs_f64(seconds).map_err(D::Error::custom)?,
-        };
-        let day = Duration::from_secs(24 * 3600);
-        if time.is_zero() || time > day {
-            Err(D::Error::custom("a duration must be more than 0 and at most 86,400 seconds"))
-        } else {
-            Ok(time)
+impl From<DnsSettingsError> for SettingsError {
+    fn from(error: DnsSettingsError) -> Self {
+        match error {
+            DnsSettingsError::NoDnsServer(cause) => Self::NoDnsServer(cause),
+            DnsSettingsError::Dns(cause) => Self::Dns(cause),
+            DnsSettingsError::TrustAnchor { file, why } => Self::TrustAnchor { file, why },
+            DnsSettingsError::Name { key, name } => Self::Name { key, name },
         }
     }
 }

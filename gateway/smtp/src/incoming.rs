@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use securanet_gateway::{
     client::StoreClient,
+    inspection::{Inspection, Report},
     model::{StoreError, TenantId},
     origin::Origin,
     progress::Progress,
@@ -42,6 +43,7 @@ pub(crate) struct IncomingMessage {
     completion: Option<Completion>,
     /// Removes fields that only Exchange may set. `Some` until the header is complete.
     exchange_fields: Option<ExchangeFields>,
+    inspection: Option<Box<dyn Inspection>>,
     eight_bit: bool,
     eight_bit_header: bool,
     is_redirected: bool,
@@ -72,6 +74,7 @@ pub(crate) struct IncomingOptions<'a> {
     pub(crate) completion: Option<Completion>,
     /// Removes fields that only Exchange may set.
     pub(crate) exchange_fields: Option<ExchangeFields>,
+    pub(crate) inspection: Option<Box<dyn Inspection>>,
 }
 
 /// A completely received message.
@@ -83,6 +86,7 @@ pub(crate) struct ReceivedMessage {
     pub(crate) eight_bit_header: bool,
     /// The submitter redirects it for another author.
     pub(crate) is_redirected: bool,
+    pub(crate) report: Report,
 }
 
 impl IncomingMessage {
@@ -99,6 +103,7 @@ impl IncomingMessage {
             id,
             completion,
             exchange_fields,
+            inspection,
         } = options;
         let mut incoming = Self {
             sinks: Vec::with_capacity(tenants.len()),
@@ -107,6 +112,7 @@ impl IncomingMessage {
             bytes_max,
             completion,
             exchange_fields,
+            inspection,
             eight_bit: false,
             eight_bit_header: false,
             is_redirected: false,
@@ -137,6 +143,7 @@ impl IncomingMessage {
     /// Refuses the message: drops what was written, and skips the rest. The first refusal is kept.
     pub(crate) fn refuse(&mut self, reply: Reply) {
         self.sinks.clear();
+        self.inspection = None;
         self.completion = None;
         self.scanner.discard();
         self.refused.get_or_insert(reply);
@@ -161,6 +168,8 @@ impl IncomingMessage {
             return self.refuse(store_error::too_large(self.bytes_max));
         }
         self.eight_bit |= !bytes.is_ascii();
+        let changed = self.inspection.as_mut().and_then(|inspection| inspection.read(bytes));
+        let bytes = changed.as_deref().unwrap_or(bytes);
         let Some(completion) = &mut self.completion else { return self.put(bytes).await };
         match completion.push(bytes).await {
             Ok(None) => {}
@@ -187,6 +196,9 @@ impl IncomingMessage {
     }
 
     async fn put_unfiltered(&mut self, bytes: &[u8]) {
+        if bytes.is_empty() {
+            return;
+        }
         let deadline = Instant::now() + WRITE_TIMEOUT;
         for (_, sink) in &mut self.sinks {
             if let Err(error) = timeout_at(deadline, sink.write(bytes)).await.unwrap_or(Err(StoreError::Busy)) {
@@ -201,6 +213,11 @@ impl IncomingMessage {
     /// # Errors
     /// The reply, if the message was refused.
     pub(crate) async fn finish(mut self) -> Result<ReceivedMessage, Reply> {
+        let mut report = Report::default();
+        if let Some((rest, checks)) = self.inspection.take().map(Inspection::finish) {
+            self.put(&rest).await;
+            report = checks.await;
+        }
         if let Some(completion) = self.completion.take() {
             match completion.finish().await {
                 Ok(completed) => self.put_header(completed).await,
@@ -216,6 +233,7 @@ impl IncomingMessage {
                 eight_bit: self.eight_bit,
                 eight_bit_header: self.eight_bit_header,
                 is_redirected: self.is_redirected,
+                report,
             }),
             Some(reply) => Err(reply),
         }

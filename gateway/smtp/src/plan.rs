@@ -53,6 +53,8 @@ pub(crate) struct MessageInfo<'a> {
     pub(crate) eight_bit_header: bool,
     /// The submitter redirects it for another author.
     pub(crate) is_redirected: bool,
+    /// Header fields with the results of its checks.
+    pub(crate) fields: &'a str,
 }
 
 impl Plan {
@@ -64,7 +66,7 @@ impl Plan {
         info: MessageInfo<'_>,
         separate: bool,
     ) -> Self {
-        let (copies, mut by_recipient) = local_copies(envelope, messages, info.id, separate);
+        let (copies, mut by_recipient) = local_copies(envelope, messages, info, separate);
         let mut remote = RemoteCopies::new(envelope, messages, separate);
         for (of_recipient, remote_copies) in by_recipient.iter_mut().zip(&remote.by_recipient) {
             of_recipient.extend(remote_copies.iter().map(|place| copies.count() + place));
@@ -111,12 +113,12 @@ impl Plan {
 fn local_copies<'a>(
     envelope: &'a Envelope,
     messages: &'a [(TenantId, Ingested)],
-    id: &'a str,
+    MessageInfo { id, fields, .. }: MessageInfo<'a>,
     separate: bool,
 ) -> (Copies<'a>, Vec<Vec<usize>>) {
     let source =
         if separate { Source::Lmtp { id } } else { Source::Smtp { id, recipients: envelope.recipients.len() } };
-    let mut copies = Copies::new(source, &envelope.mail.sender, messages);
+    let mut copies = Copies::new(source, &envelope.mail.sender, messages).with_fields(fields);
     let add =
         |recipient| if is_queued(envelope, recipient, separate) { Vec::new() } else { copies.add(recipient.local()) };
     let by_recipient = envelope.recipients.iter().map(add).collect();

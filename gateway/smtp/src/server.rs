@@ -6,6 +6,7 @@ use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
     contacts::collect::Collector,
+    inspection::Inspector,
     login::Authenticator,
     source::Sources,
     store::BoxFuture,
@@ -31,6 +32,7 @@ pub struct Smtp {
     /// `Some` on submission listeners, the only ones that relay.
     pub(crate) submission: Option<Submission>,
     pub(crate) collector: Option<Collector>,
+    pub(crate) inspector: Option<Arc<dyn Inspector>>,
 }
 
 impl Smtp {
@@ -47,6 +49,7 @@ impl Smtp {
             settings,
             submission: None,
             collector: None,
+            inspector: None,
         }
     }
 
@@ -69,6 +72,12 @@ impl Smtp {
     #[must_use]
     pub fn with_collector(self, collector: Collector) -> Self {
         Self { collector: Some(collector), ..self }
+    }
+
+    /// Checks each message with this inspector.
+    #[must_use]
+    pub fn with_inspector(self, inspector: Option<Arc<dyn Inspector>>) -> Self {
+        Self { inspector, ..self }
     }
 
     /// Serves a user of this machine, who submits without logging in. The connection must not come from the network.

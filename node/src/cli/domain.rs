@@ -19,6 +19,15 @@ pub(crate) enum Domain {
         /// Domain name.
         name: String,
     },
+    /// Check the published SPF, DKIM, DMARC and PTR records, which large providers require. Exits with 1 on a problem.
+    Check {
+        /// Domain name.
+        name: String,
+        /// An address from which other servers see your mail come; repeat for several. Default: the addresses of the
+        /// host names of the gateways.
+        #[arg(long)]
+        address: Vec<std::net::IpAddr>,
+    },
     /// Set the catch-all address or the quota of a domain.
     Set {
         /// Domain name.

@@ -63,6 +63,8 @@ pub struct Copies<'a> {
     pub(super) messages: &'a [(TenantId, Ingested)],
     pub(super) copies: Vec<AccountCopy>,
     by_account: HashMap<AccountId, usize>,
+    /// Header fields that all copies get after their own.
+    fields: &'a str,
 }
 
 pub(super) struct AccountCopy {
@@ -77,7 +79,13 @@ impl<'a> Copies<'a> {
     /// Begins the plan of a message that was stored once for each tenant of its accounts.
     #[must_use]
     pub fn new(source: Source<'a>, sender: &'a ReversePath, messages: &'a [(TenantId, Ingested)]) -> Self {
-        Self { source, sender, messages, copies: Vec::new(), by_account: HashMap::new() }
+        Self { source, sender, messages, copies: Vec::new(), by_account: HashMap::new(), fields: "" }
+    }
+
+    /// Gives all copies these header fields, each with its CRLF.
+    #[must_use]
+    pub fn with_fields(self, fields: &'a str) -> Self {
+        Self { fields, ..self }
     }
 
     /// Adds a recipient; returns the numbers of its copies.
@@ -102,7 +110,8 @@ impl<'a> Copies<'a> {
     fn copy(&self, recipient: Recipient<'_>, account: &LocalRecipient) -> AccountCopy {
         // RFC 5321 3.9.2: the owner of a mailing list becomes the envelope sender. The null sender is kept.
         let owner = account.list_owner.clone().filter(|_| *self.sender != ReversePath::Null).map(ReversePath::Address);
-        let prefix = recipient_prefix(owner.as_ref().unwrap_or(self.sender), &recipient.address);
+        let mut prefix = recipient_prefix(owner.as_ref().unwrap_or(self.sender), &recipient.address);
+        prefix.extend_from_slice(self.fields.as_bytes());
         let to = deliver_to(account, &prefix, self.duplicate_key(account));
         let (tenant, to) = match (self.source, self.messages) {
             (Source::Report, [(tenant, _)]) => (*tenant, DeliverTo { folder: None, ..to }),

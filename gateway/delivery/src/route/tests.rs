@@ -3,9 +3,9 @@
 use securanet_gateway::model::{Address, RecipientAddress, ReversePath, outbound::Schedule};
 
 use super::*;
-use crate::dns::{
-    DnsSettings,
-    tests::{
+use crate::{
+    dns::DnsSettings,
+    test_dns::{
         server::{Answer, Server},
         settings,
         signer::Signer,

@@ -5,15 +5,13 @@ mod certificates;
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    dns::{
-        Dns, DnsSettings,
-        tests::{
-            server::{Answer, Server},
-            settings,
-            signer::Signer,
-        },
-    },
+    dns::{Dns, DnsSettings},
     route::{Hop, RouteFailure, Router, TlsDemand},
+    test_dns::{
+        server::{Answer, Server},
+        settings,
+        signer::Signer,
+    },
     tls::policy::Policies,
     tls_report::Tally,
 };

@@ -6,7 +6,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use securanet_gateway::{clock, line::StreamError, progress::Progress};
+use securanet_gateway::{
+    clock,
+    inspection::{Arrival, Inspection},
+    line::StreamError,
+    progress::Progress,
+};
 use tokio::time::Instant;
 
 use super::{
@@ -155,6 +160,7 @@ impl Conversation {
         let reaches_exchange = self.smtp.recipients.exchange.as_ref().is_some_and(Coexistence::has_route);
         let options = IncomingOptions {
             exchange_fields: (reaches_exchange && !self.is_exchange()).then(ExchangeFields::default),
+            inspection: self.inspection(transaction, &id),
             origin: self.origin(),
             tenants: &envelope.tenants,
             trace,
@@ -166,6 +172,16 @@ impl Conversation {
             completion,
         };
         IncomingMessage::open(&self.smtp.store, options).await
+    }
+
+    fn inspection(&self, transaction: &Transaction, id: &str) -> Option<Box<dyn Inspection>> {
+        Some(self.smtp.inspector.as_ref()?.begin(Arrival {
+            id: id.to_owned(),
+            peer: self.peer,
+            helo: transaction.client.name.as_str().to_owned(),
+            sender: transaction.envelope.mail.sender.clone(),
+            is_relayed: self.trusted || self.peer.is_loopback() || self.smtp.settings.is_lmtp() || self.is_exchange(),
+        }))
     }
 
     /// Receives message data up to its end, or `left` bytes of it.
@@ -240,6 +256,7 @@ impl Conversation {
                     eight_bit: received.eight_bit,
                     eight_bit_header: received.eight_bit_header,
                     is_redirected: received.is_redirected,
+                    fields: &received.report.fields,
                 };
                 commit.run(&envelope, received.sinks, info).await
             }

@@ -14,11 +14,11 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::{
-    dns::tests::{
+    route::{Router, RouterSettings, TlsDemand},
+    test_dns::{
         server::{Answer, Server},
         settings,
     },
-    route::{Router, RouterSettings, TlsDemand},
     tls::policy::Policies,
     tls_report::Tally,
 };

@@ -2,9 +2,35 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
+use securanet_gateway::seconds;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::seconds;
+/// Invalid settings.
+#[derive(Debug, thiserror::Error)]
+pub enum DnsSettingsError {
+    /// No DNS server is configured.
+    #[error("no DNS server found in the system configuration ({0}); set `servers` in the DNS settings")]
+    NoDnsServer(String),
+    /// The resolver could not be created.
+    #[error("DNS resolver setup failed: {0}")]
+    Dns(String),
+    /// The trust anchor cannot be read.
+    #[error("cannot load the DNSSEC trust anchor {file}: {why}; expected a file of DNSKEY records")]
+    TrustAnchor {
+        /// The file.
+        file: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// An invalid host name.
+    #[error("{key}: {name:?} is not a valid host name; expected a name like mail.example.org")]
+    Name {
+        /// The setting.
+        key: &'static str,
+        /// The configured value.
+        name: String,
+    },
+}
 
 /// DNS servers, timeouts, cache and DNSSEC.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! DNS lookups for a destination: MX hosts, addresses, and the records of DANE and MTA-STS.
+//! DNS lookups with a cache: the hosts of a destination, and the records of DANE, MTA-STS, SPF, DKIM and DMARC.
 //!
 //! Failures are classified, because only failures of the destination count as retries: the name does not exist, the
 //! domain accepts no mail, it has no host, its servers fail, or the local resolver fails. Only the last one is a local
@@ -6,10 +6,11 @@
 
 mod answer;
 mod cache;
+mod records;
 mod servers;
 mod settings;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
@@ -17,13 +18,12 @@ use futures::{StreamExt, stream};
 use securanet_gateway::model::DomainName;
 use tokio::time::Instant;
 
-pub use answer::TlsaRecord;
-use answer::{Absent, Failure, Kind, Known, Records, Value};
+pub use answer::{Absent, Kind, TlsaRecord, Value};
+use answer::{Failure, Known, Records};
 use cache::Memory;
+pub use records::{address_labels, reverse_name};
 use servers::Servers;
-pub use settings::DnsSettings;
-
-use crate::settings::SettingsError;
+pub use settings::{DnsSettings, DnsSettingsError};
 
 /// Maximum number of MX hosts per domain, by preference. RFC 5321 5.1 requires at least two.
 pub const MAIL_HOSTS_MAX: usize = 20;
@@ -110,8 +110,8 @@ impl Dns {
     /// Creates the resolver.
     ///
     /// # Errors
-    /// [`SettingsError`] if there is no server or the trust anchor cannot be read.
-    pub fn new(settings: &DnsSettings) -> Result<Self, SettingsError> {
+    /// [`DnsSettingsError`] if there is no server or the trust anchor cannot be read.
+    pub fn new(settings: &DnsSettings) -> Result<Self, DnsSettingsError> {
         let inner = Inner { servers: Servers::new(settings)?, memory: Memory::new(settings) };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -201,7 +201,11 @@ impl Dns {
         Ok(records.values.iter().filter_map(host).filter(|host| !host.is_empty()).collect())
     }
 
-    pub(crate) async fn host_addresses(&self, host: &str, fresh: bool) -> Result<HostAddresses, DnsFailure> {
+    /// The addresses of a host name. `fresh`: ignore cached negative answers.
+    ///
+    /// # Errors
+    /// [`DnsFailure`].
+    pub async fn host_addresses(&self, host: &str, fresh: bool) -> Result<HostAddresses, DnsFailure> {
         let (six, four) = tokio::join!(self.ask(host, Kind::Aaaa, fresh), self.ask(host, Kind::A, fresh));
         let found = [&six, &four].map(|asked| asked.as_ref().ok().and_then(|known| known.as_ref().ok()).cloned());
         let [six_records, four_records] = &found;

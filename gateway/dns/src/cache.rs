@@ -47,7 +47,7 @@ impl Weighter<(String, Kind), Entry> for SizeBytes {
 /// The memory of an answer including its name and rounded allocations.
 fn size_bytes(name: &str, known: &Known) -> u64 {
     let value = |value: &Value| match value {
-        Value::Mx(_, host) | Value::Service(host) => host.len() + 64,
+        Value::Mx(_, host) | Value::Service(host) | Value::Pointer(host) => host.len() + 64,
         Value::Address(_) => 32,
         Value::Tlsa(tlsa) => tlsa.data.len() + 64,
         Value::Text(text) => text.len() + 64,

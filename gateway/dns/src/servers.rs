@@ -28,9 +28,8 @@ use tokio::time::Instant;
 
 use super::{
     answer::{self, Failure, Kind, Known},
-    settings::DnsSettings,
+    settings::{DnsSettings, DnsSettingsError},
 };
-use crate::settings::SettingsError;
 
 /// How long the result of a control query is valid, so that a failed resolver does not get one for each message in a
 /// full queue.
@@ -64,17 +63,17 @@ enum Control {
 }
 
 impl Servers {
-    pub(super) fn new(settings: &DnsSettings) -> Result<Self, SettingsError> {
+    pub(super) fn new(settings: &DnsSettings) -> Result<Self, DnsSettingsError> {
         let servers = if settings.servers.is_empty() {
-            let (config, _) = read_system_conf().map_err(|error| SettingsError::NoDnsServer(error.to_string()))?;
+            let (config, _) = read_system_conf().map_err(|error| DnsSettingsError::NoDnsServer(error.to_string()))?;
             config.name_servers
         } else {
             settings.servers.iter().copied().map(server).collect()
         };
         let anchors = anchors(settings)?;
         let resolvers = servers.into_iter().map(|server| resolver(server, settings, anchors.clone()));
-        let not_a_name = |name: &String| SettingsError::Name { key: "control_names", name: name.clone() };
-        let control_names = settings.control_names.iter().map(|name| absolute(name).ok_or_else(|| not_a_name(name)));
+        let not_a_name = |name: &String| DnsSettingsError::Name { key: "control_names", name: name.clone() };
+        let control_names = settings.control_names.iter().map(|name| host_name(name).ok_or_else(|| not_a_name(name)));
         Ok(Self {
             resolvers: resolvers.collect::<Result<_, _>>()?,
             first: AtomicUsize::new(0),
@@ -164,12 +163,12 @@ fn server(address: SocketAddr) -> NameServerConfig {
     NameServerConfig::new(address.ip(), true, connections)
 }
 
-fn anchors(settings: &DnsSettings) -> Result<Option<Arc<TrustAnchors>>, SettingsError> {
+fn anchors(settings: &DnsSettings) -> Result<Option<Arc<TrustAnchors>>, DnsSettingsError> {
     let Some(file) = settings.trust_anchor.as_ref().filter(|_| settings.dnssec) else { return Ok(None) };
     let anchors = TrustAnchors::from_file(file)
-        .map_err(|error| SettingsError::TrustAnchor { file: file.clone(), why: error.to_string() })?;
+        .map_err(|error| DnsSettingsError::TrustAnchor { file: file.clone(), why: error.to_string() })?;
     if anchors.is_empty() {
-        return Err(SettingsError::TrustAnchor { file: file.clone(), why: "no key in it".to_owned() });
+        return Err(DnsSettingsError::TrustAnchor { file: file.clone(), why: "no key in it".to_owned() });
     }
     Ok(Some(Arc::new(anchors)))
 }
@@ -178,7 +177,7 @@ fn resolver(
     server: NameServerConfig,
     settings: &DnsSettings,
     anchors: Option<Arc<TrustAnchors>>,
-) -> Result<TokioResolver, SettingsError> {
+) -> Result<TokioResolver, DnsSettingsError> {
     let mut options = ResolverOpts::default();
     options.timeout = settings.timeout / u32::try_from(settings.repeats + 1).unwrap_or(u32::MAX);
     options.attempts = settings.repeats;
@@ -196,10 +195,18 @@ fn resolver(
     if let Some(anchors) = anchors {
         builder = builder.with_trust_anchor(anchors);
     }
-    builder.build().map_err(|error| SettingsError::Dns(error.to_string()))
+    builder.build().map_err(|error| DnsSettingsError::Dns(error.to_string()))
 }
 
-fn absolute(name: &str) -> Option<Name> {
+/// Macros of SPF can produce labels with any bytes.
+pub(super) fn absolute(name: &str) -> Option<Name> {
+    Name::from_labels(name.split('.').map(str::as_bytes))
+        .ok()
+        .filter(|_| !name.contains('\\'))
+        .or_else(|| host_name(name))
+}
+
+fn host_name(name: &str) -> Option<Name> {
     let mut name = Name::from_ascii(name).ok()?;
     name.set_fqdn(true);
     Some(name)

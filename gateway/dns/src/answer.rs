@@ -13,13 +13,21 @@ use hickory_resolver::{
 
 /// The record types that mail needs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
+    /// Mail hosts.
     Mx,
+    /// IPv4 addresses.
     A,
+    /// IPv6 addresses.
     Aaaa,
+    /// Certificates, for DANE.
     Tlsa,
+    /// Texts.
     Txt,
+    /// Hosts of a service.
     Srv,
+    /// Names of an address.
+    Ptr,
 }
 
 impl Kind {
@@ -31,6 +39,7 @@ impl Kind {
             Self::Tlsa => RecordType::TLSA,
             Self::Txt => RecordType::TXT,
             Self::Srv => RecordType::SRV,
+            Self::Ptr => RecordType::PTR,
         }
     }
 }
@@ -50,14 +59,19 @@ pub struct TlsaRecord {
 
 /// The data of one record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Value {
+pub enum Value {
     /// Preference and host; an empty host is the root (RFC 7505).
     Mx(u16, String),
+    /// Of an A or AAAA record.
     Address(IpAddr),
+    /// A TLSA record.
     Tlsa(TlsaRecord),
+    /// The strings of a TXT record, concatenated.
     Text(Vec<u8>),
     /// The host of a service.
     Service(String),
+    /// The name in a PTR record.
+    Pointer(String),
 }
 
 /// Existing records.
@@ -72,7 +86,7 @@ pub(super) struct Records {
 
 /// Missing records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Absent {
+pub enum Absent {
     /// The name does not exist, and nothing below it (RFC 8020).
     NoSuchName,
     /// The name has only records of other types (RFC 2308 2.2).
@@ -163,6 +177,7 @@ fn value(record: &Record) -> Option<Value> {
             data: tlsa.cert_data.clone(),
         })),
         RData::SRV(service) => Some(Value::Service(host(&service.target))),
+        RData::PTR(name) => Some(Value::Pointer(host(&name.0))),
         RData::TXT(text) => Some(Value::Text(text.txt_data.concat())),
         _ => None,
     }

@@ -1,0 +1,92 @@
+//! Fuzz targets: each checks its result for any input.
+
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use futures::FutureExt;
+use securanet_dns::{Kind, Value};
+use securanet_gateway::model::DomainName;
+use tokio::sync::Semaphore;
+
+use crate::{Resolver, Temporary, authentication::Verifier, forged::filtered, message::Collector, relay, results, spf};
+
+/// Has the same records for all names, and counts the queries.
+struct Uniform<'a>(&'a [u8], AtomicUsize);
+
+impl Resolver for Uniform<'_> {
+    async fn lookup(&self, _: &str, kind: Kind) -> Result<Vec<Value>, Temporary> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        Ok(match kind {
+            Kind::Txt => vec![Value::Text(self.0.to_vec())],
+            Kind::Mx => vec![Value::Mx(1, "a.example".to_owned()); 10],
+            Kind::Ptr => vec![Value::Pointer("a.example".to_owned()); 20],
+            _ => vec![Value::Address([192, 0, 2, 9].into())],
+        })
+    }
+}
+
+/// An SPF record that all domains have: the check ends within the queries that its limits allow.
+pub fn fuzz_spf(data: &[u8]) {
+    let dns = Uniform(data, AtomicUsize::new(0));
+    let client = spf::Client { address: [192, 0, 2, 1].into(), helo: "h é", local: "é-l.x", domain: "a.example" };
+    let mut check = spf::Check::new(&dns, client);
+    let ended = async {
+        let outcome = check.run().await;
+        check.explain(&outcome).await
+    };
+    assert!(ended.now_or_never().is_some());
+    assert!(dns.1.load(Ordering::Relaxed) <= 1 + 10 * 11 + 11 + 1);
+}
+
+/// A message: it is filtered alike in any pieces, and its results are one field in which nothing passes.
+pub fn fuzz_message(data: &[u8]) {
+    static VERIFIER: LazyLock<Result<Verifier, String>> = LazyLock::new(Verifier::new);
+    let whole = filtered(data, data.len().max(1));
+    assert_eq!(filtered(data, 3), whole);
+    assert_eq!(filtered(&whole, 5), whole);
+    let mut collector = Collector::new(Arc::new(Semaphore::new(1)));
+    data.chunks(7).for_each(|piece| collector.push(piece));
+    let (message, dns) = (collector.finish(), Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0)));
+    drop(relay::client(&message.header));
+    let (Ok(verifier), Ok(id)) = (&*VERIFIER, DomainName::parse("mx.example")) else { unreachable!("fixed input") };
+    let entries = verifier.check(&message, async { None }, (&dns, &dns)).now_or_never();
+    let field = results::field(&id, entries.unwrap_or_default());
+    assert!(field.contains("dkim=") && !field.contains("=pass") && field.len() < 1024, "{field}");
+    assert_eq!(field.matches('\n').count(), field.matches("\r\n\t").count() + 1);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mutate(input: &str, replacements: &[u8], target: fn(&[u8])) {
+        for at in 0..=input.len() {
+            let (before, after) = input.as_bytes().split_at(at);
+            target(before);
+            replacements
+                .iter()
+                .for_each(|byte| target(&[before, &[*byte], after.get(1..).unwrap_or_default()].concat()));
+        }
+    }
+
+    #[test]
+    fn changed_spf_records_end_within_their_limits() {
+        for record in [
+            "v=spf1 mx/24//64 ptr a:%{l1r-}.%{P}.example ip4:10.0.0.0/8 ip6:::1 include:%{d}.example -all",
+            "v=spf1 mx mx mx mx mx mx mx mx mx mx x=%% redirect=%{s}%_%{h2}",
+            "v=spf1 -exists:%{ir}.%{v}.example. exp=%{o}",
+        ] {
+            mutate(record, b"%{}/:= .0\xc3", fuzz_spf);
+        }
+    }
+
+    #[test]
+    fn changed_messages_get_valid_results() {
+        let message = "Received: from a (b [192.0.2.1]) by c\r\nAuthentication-Results: (c) \"mx.example\"; none\r\n\
+                       DKIM-Signature: v=1; a=ed25519-sha256; c=relaxed/simple; d=a.example; s=s; h=from;\r\n \
+                       bh=frcCV1k9oG9oKj3dpUqdJg1PxRT2RSN/XKdLCPjaYaY=; b=AAAA\r\nFrom: G: <a@b.a.example>;\r\n\r\n";
+        mutate(message, b"\r\n :;(\"@.\xc3", fuzz_message);
+    }
+}

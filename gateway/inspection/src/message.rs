@@ -1,0 +1,94 @@
+//! Collects what DKIM and DMARC need from a stream: the header, and the hashes of the body.
+
+use std::sync::Arc;
+
+use mail_auth::{
+    AuthenticatedMessage,
+    common::crypto::{HashContext, HashImpl, Sha256},
+    dkim::{Canonicalization, canonicalize::BodyHasher},
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// A larger header is not checked.
+const HEADER_BYTES_MAX: usize = 256 * 1024;
+/// Each signed name is searched in all fields.
+const HEADER_LINES_MAX: usize = 5000;
+/// Only so many headers above this size are in memory at a time: 64 MiB.
+pub(crate) const LARGE_HEADERS_MAX: usize = 256;
+const SMALL_HEADER_BYTES: usize = 32 * 1024;
+
+/// A received message.
+pub(crate) struct Message {
+    /// With the empty line; only its beginning if it is too large.
+    pub(crate) header: Vec<u8>,
+    pub(crate) is_too_large: bool,
+    /// SHA-256 of the whole body, in each form that a signature uses.
+    pub(crate) body_hashes: Vec<(Canonicalization, Vec<u8>)>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Message {
+    pub(crate) const fn is_signed(&self) -> bool {
+        !self.body_hashes.is_empty()
+    }
+}
+
+/// A message that is being received.
+pub(crate) struct Collector {
+    header: Vec<u8>,
+    lines: usize,
+    is_too_large: bool,
+    /// `Some` after the header.
+    hashers: Option<Vec<(Canonicalization, BodyHasher<<Sha256 as HashImpl>::Context>)>>,
+    large_headers: Arc<Semaphore>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Collector {
+    pub(crate) const fn new(large_headers: Arc<Semaphore>) -> Self {
+        Self { header: Vec::new(), lines: 0, is_too_large: false, hashers: None, large_headers, permit: None }
+    }
+
+    pub(crate) fn push(&mut self, mut bytes: &[u8]) {
+        while self.hashers.is_none() && !bytes.is_empty() {
+            let (line, rest) = bytes.split_at(memchr::memchr(b'\n', bytes).map_or(bytes.len(), |end| end + 1));
+            self.push_header(line);
+            bytes = rest;
+        }
+        self.hashers.iter_mut().flatten().for_each(|(_, hasher)| hasher.write(bytes));
+    }
+
+    fn push_header(&mut self, line: &[u8]) {
+        let size_bytes = self.header.len() + line.len();
+        if size_bytes > SMALL_HEADER_BYTES && self.permit.is_none() {
+            self.permit = self.large_headers.clone().try_acquire_owned().ok();
+        }
+        let bytes_max = if self.permit.is_some() { HEADER_BYTES_MAX } else { SMALL_HEADER_BYTES };
+        if size_bytes > bytes_max || self.lines == HEADER_LINES_MAX {
+            (self.is_too_large, self.hashers) = (true, Some(Vec::new()));
+            return;
+        }
+        self.header.extend_from_slice(line);
+        self.lines += usize::from(line.ends_with(b"\n"));
+        if self.header == b"\r\n" || self.header.ends_with(b"\r\n\r\n") {
+            self.begin_body();
+        }
+    }
+
+    fn begin_body(&mut self) {
+        let parsed = AuthenticatedMessage::parse_with_opts(&self.header, None, false).unwrap_or_default();
+        let is_used = |form: &Canonicalization| parsed.dkim_headers.iter().any(|field| field.header.cb == *form);
+        let forms = [Canonicalization::Simple, Canonicalization::Relaxed].into_iter().filter(is_used);
+        self.hashers = Some(forms.map(|form| (form, BodyHasher::new(Sha256::hasher(), form, 0))).collect());
+    }
+
+    pub(crate) fn finish(mut self) -> Message {
+        if self.hashers.is_none() {
+            self.begin_body();
+        }
+        let hashers = self.hashers.into_iter().flatten();
+        let body_hashes =
+            hashers.map(|(form, hasher)| (form, hasher.finish().0.complete().as_ref().to_vec())).collect();
+        Message { header: self.header, is_too_large: self.is_too_large, body_hashes, _permit: self.permit }
+    }
+}

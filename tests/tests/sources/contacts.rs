@@ -119,20 +119,8 @@ fn local_accounts_are_published_as_contacts_without_a_loop() {
         add("zoe", "Lee, Zoë")?;
         add("hand", "Hand Made")?;
         server.cli(&["alias", "add", "z@corp.example", "zoe@corp.example"], "")?;
-        server.cli(
-            &[
-                "contact",
-                "set",
-                "zoe@corp.example",
-                "--phone",
-                "+1 1",
-                "--department",
-                "Lab",
-                "--x500",
-                "/o=Corp/cn=zoe",
-            ],
-            "",
-        )?;
+        let details = "contact set zoe@corp.example --department Lab --x500 /o=Corp/cn=zoe";
+        server.cli(&details.split(' ').collect::<Vec<_>>(), "")?;
         let publish = |words: &[&str]| server.cli(&[&["source", "publish", "corp", "--ou", UNIT], words].concat(), "");
         let entries = || controller.search(&["-b", UNIT, "(objectClass=contact)", "*"]);
         let (before, plan) = (entries()?, publish(&[])?);

@@ -1,0 +1,165 @@
+//! The results that a recipient finds in a message.
+
+use std::net::Ipv4Addr;
+
+use anyhow::ensure;
+use securanet_tests::{
+    real_ports::wait,
+    server::{DOMAIN, address},
+};
+
+use crate::world::{OTHER, PERMITTED, World, in_network, results_in};
+
+const RSA: &str = "rsa rsa-sha256 relaxed/relaxed";
+
+/// Has no Message-ID, so that no copy counts as a duplicate.
+fn message(domain: &str) -> String {
+    format!(
+        "From: \"a@other.example\" <s@{domain}>\r\nSubject: a\r\n  b\r\n\r\n{}\r\n",
+        "Text  with spaces \r\n".repeat(3000)
+    )
+}
+
+/// Only the results, such as `pass none fail`.
+fn verdicts(results: &str) -> String {
+    results.split("; ").filter_map(|one| one.split(['=', ' ']).nth(1)).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn rfc_9989_results_follow_domain_client_and_signature() {
+    in_network(|| {
+        let world = World::start("")?;
+        // SPF, DKIM and DMARC: unsigned, signed, altered, and forwarded with another envelope sender.
+        for (domain, client, expected) in [
+            ("strict.example", PERMITTED, "pass none pass, pass pass pass, pass fail pass, pass pass pass"),
+            ("strict.example", OTHER, "fail none fail, fail pass pass, fail fail fail, neutral pass pass"),
+            ("soft.example", PERMITTED, "pass none pass, pass pass pass, pass fail pass, pass pass pass"),
+            ("soft.example", OTHER, "softfail none fail, softfail pass pass, softfail fail fail, neutral pass pass"),
+            ("none.example", PERMITTED, "pass none none, pass pass none, pass fail none, pass pass none"),
+            ("none.example", OTHER, "neutral none none, neutral pass none, neutral fail none, neutral pass none"),
+            (
+                "a.broken",
+                OTHER,
+                "temperror none temperror, temperror temperror temperror, temperror fail temperror, neutral temperror temperror",
+            ),
+        ] {
+            let (sender, signed) = (format!("s@{domain}"), world.sign(&message(domain), domain, RSA)?);
+            let cases = [
+                (&*sender, message(domain)),
+                (&sender, signed.clone()),
+                (&sender, format!("{signed}More\r\n")),
+                ("f@none.example", signed),
+            ];
+            let found = cases.iter().map(|(sender, text)| Ok(verdicts(&world.results(client, sender, text)?)));
+            let found = found.collect::<anyhow::Result<Vec<_>>>()?.join(", ");
+            ensure!(found == expected, "{domain} from {client}: {found}");
+        }
+        let plain = message("strict.example");
+        let of_bounce = "spf=pass smtp.helo=strict.example; dkim=none; dmarc=pass header.from=strict.example";
+        ensure!(world.results(PERMITTED, "", &plain)? == of_bounce);
+        for (client, sender, expected) in [
+            (PERMITTED, "s@large.example", "pass none fail"),
+            (PERMITTED, "s@loop.example", "permerror none fail"),
+            (OTHER, "\"a b\"@soft.example", "pass none fail"),
+        ] {
+            let found = world.results(client, sender, &plain)?;
+            ensure!(verdicts(&found) == expected, "{sender}: {found}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn rfc_6376_only_strong_signatures_of_the_whole_message_count() {
+    in_network(|| {
+        let world = World::start("")?;
+        let plain = message("strict.example");
+        let sign = |how| world.sign(&plain, "strict.example", how);
+        let (signed, with_length) = (sign(RSA)?, sign("rsa rsa-sha256 relaxed/relaxed l")?);
+        let field = &signed[..signed.len() - plain.len()];
+        let foreign = "DKIM-Signature: v=1; a=ed25519-sha256; d=x.example; s=s; h=from; bh=AAAA; b=AAAA\r\n";
+        for (text, expected) in [
+            (sign("rsa rsa-sha256 simple/simple")?, "pass pass"),
+            (sign("ed ed25519-sha256 relaxed/simple")?, "pass pass"),
+            (world.sign("From: s@strict.example\r\n", "strict.example", RSA)?, "pass pass"),
+            (with_length.clone(), "pass pass"),
+            (format!("{with_length}Appended\r\n"), "policy fail"),
+            (sign("rsa rsa-sha1 relaxed/relaxed")?, "policy fail"),
+            (sign("short rsa-sha256 relaxed/relaxed")?, "policy fail"),
+            (signed.replace("Subject: a", "Subject: c"), "fail fail"),
+            (signed.replace("s=rsa", "s=gone"), "permerror fail"),
+            (signed.replace("v=1", "v=9"), "neutral fail"),
+            (world.sign(&plain, "sub.strict.example", RSA)?, "pass pass"),
+            (world.sign(&message("sub.strict.example"), "strict.example", RSA)?, "pass pass"),
+            (world.sign(&message("soft.example"), "sub.soft.example", RSA)?, "pass fail"),
+            (world.sign(&plain, "none.example", RSA)?, "pass fail"),
+            (format!("From : boss@soft.example\r\n{signed}"), "permerror"),
+            (plain.replace("<s@strict.example>", "s@strict.example, s@soft.example"), "none permerror"),
+            ("Subject: no author\r\n\r\n".to_owned(), "none permerror"),
+            (format!("{}{signed}", foreign.repeat(1000)), "fail fail pass"),
+            (format!("{}{plain}", field.repeat(10_000)), "temperror temperror"),
+        ] {
+            let found = world.results(OTHER, "s@strict.example", &text)?;
+            ensure!(verdicts(&found).ends_with(expected), "{found} for {text:.900}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn rfc_8601_forged_results_are_replaced_also_behind_a_relay() {
+    in_network(|| {
+        let world = World::start(
+            "[delivery.routing]\nself_names = ['mx2.example']\n[inspection]\nauthserv_id = 'all.example'\n",
+        )?;
+        world.server.cli(&["list", "set", &address("team"), &address("bob")], "")?;
+        let forged = ["ALL.example", "mx2.example", &format!("(c) mail.{DOMAIN}")]
+            .map(|id| format!("Authentication-Results: {id};\r\n dmarc=forged\r\n"));
+        let kept = format!("Authentication-Results: relay.example; spf=pass\r\n{}", message("strict.example"));
+        let received = |client| format!("Received: from a.example (a.example [{client}]) by relay.example\r\n");
+        let local = Ipv4Addr::LOCALHOST;
+        for (way, trace, to, expected) in [
+            ((OTHER, "smtp"), received(PERMITTED), "ann", "fail none fail"),
+            ((OTHER, "smtp"), String::new(), "team", "fail none fail"),
+            ((local, "smtp"), received(OTHER), "ann", "fail none fail"),
+            ((OTHER, "lmtp"), received(PERMITTED), "ann", "pass none pass"),
+            ((local, "lmtp"), received(Ipv4Addr::new(10, 0, 0, 1)), "ann", ""),
+        ] {
+            world.send(way, "s@strict.example", to, &format!("{trace}{}{kept}", forged.concat()))?;
+            let stored = world.newest(if to == "team" { "bob" } else { to })?;
+            ensure!(stored.ends_with(&format!("{trace}{kept}")) && !stored.contains("forged"), "{stored:.900}");
+            ensure!(verdicts(&results_in(&stored, "all.example")) == expected, "{way:?}: {stored:.900}");
+        }
+        // Without the client's address, a signature can pass DMARC, but nothing can fail it.
+        let signed = world.sign(&message("strict.example"), "strict.example", RSA)?;
+        for (text, expected) in [(signed.clone(), "pass pass"), (signed + "More\r\n", "fail")] {
+            world.send((local, "lmtp"), "s@strict.example", "ann", &text)?;
+            ensure!(verdicts(&results_in(&world.newest("ann")?, "all.example")) == expected);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn mail_is_accepted_unchecked_while_no_resolver_responds() {
+    in_network(|| {
+        let world = World::start("")?;
+        let check = |text: &str| anyhow::Ok(verdicts(&world.results(OTHER, "s@strict.example", text)?));
+        let plain = message("strict.example");
+        world.dns.pause();
+        let during = wait("the outage is reported", || {
+            ensure!(check(&plain)? == "temperror none temperror");
+            Ok(world.server.log().contains("no DNS resolver responds"))
+        });
+        // The same submission is a duplicate, although its results differ.
+        let once = format!("Message-ID: <1@strict.example>\r\n{plain}");
+        let first = check(&once);
+        world.dns.resume();
+        during?;
+        ensure!(first? == "temperror none temperror");
+        wait("mail is checked again", || Ok(check(&plain)? == "fail none fail"))?;
+        world.send((OTHER, "smtp"), "s@strict.example", "ann", &once)?;
+        ensure!(!world.newest("ann")?.contains("Message-ID"));
+        Ok(())
+    });
+}

@@ -15,6 +15,7 @@ page!(install, "install.md");
 page!(first_domain, "first_domain.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
+page!(authentication, "authentication.md");
 page!(sources, "sources.md");
 page!(exchange, "exchange.md");
 page!(contacts, "contacts.md");

@@ -1,6 +1,6 @@
 //! Responses of a DNS server that has only IPv4 addresses.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 
 /// The response to a query with one question (RFC 1035 4.1). `find` gets the name without its last dot.
 pub fn response(query: &[u8], find: impl Fn(&str) -> Option<Ipv4Addr>) -> Vec<u8> {
@@ -21,4 +21,17 @@ pub fn response(query: &[u8], find: impl Fn(&str) -> Option<Ipv4Addr>) -> Vec<u8
         response.extend(address.to_bits().to_be_bytes());
     }
     response
+}
+
+/// Starts a server that has no names; returns the lines of a node file that use it.
+pub fn without_names() -> std::io::Result<String> {
+    let socket = UdpSocket::bind("127.0.0.1:0")?;
+    let lines = format!("[delivery.dns]\nservers = ['{}']\n", socket.local_addr()?);
+    std::thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((size, client)) = socket.recv_from(&mut query) {
+            socket.send_to(&response(&query[..size], |_| None), client).ok();
+        }
+    });
+    Ok(lines)
 }

@@ -14,7 +14,8 @@ use std::{
 use cargo_metadata::MetadataCommand;
 use securanet_tests::{
     dialogue::Dialogue,
-    server::{Server, address},
+    mock_dns,
+    server::{Options, Server, address},
     test_network::unpack,
 };
 
@@ -124,16 +125,20 @@ fn smtp_in(server: &Server, local: &str, message: &[u8]) -> anyhow::Result<Strin
     smtp.send_data(message)
 }
 
-/// The server adds exactly these three fields before a message.
+/// The server adds exactly these three fields before a message, and its results if the message came from outside.
 fn assert_trace(name: &str, trace: &[u8]) {
     let text = String::from_utf8_lossy(trace).replace("\r\n\t", " ").replace("\r\n ", " ");
-    let fields: Vec<&str> = text.lines().map(|line| line.split(':').next().unwrap()).collect();
+    let mut fields: Vec<&str> = text.lines().map(|line| line.split(':').next().unwrap()).collect();
+    if fields.get(2) == Some(&"Authentication-Results") {
+        fields.remove(2);
+    }
     assert_eq!(fields, ["Return-Path", "Delivered-To", "Received"], "{name}: {text}");
 }
 
 #[test]
 fn real_messages_are_returned_byte_for_byte() {
-    let server = Server::start(&["ann", "bob", "cid"]).unwrap();
+    let options = Options { config: mock_dns::without_names().unwrap(), ..Options::default() };
+    let server = Server::start_with(options, &["ann", "bob", "cid"]).unwrap();
     let (valid, invalid): (Vec<_>, Vec<_>) =
         corpus().into_iter().partition(|(_, message)| normalised(message) == *message);
     let mut imap = Dialogue::imap(server.address("imap"), "bob").unwrap();

@@ -217,7 +217,8 @@ fn rfc_3030_chunks_are_joined_by_their_sizes() {
 
 #[test]
 fn proxy_header_is_used_only_on_listeners_that_expect_it() {
-    let server = Server::start_with(Options { config: PROXIED.to_owned(), ..Options::default() }, &["ann"]).unwrap();
+    let config = securanet_tests::mock_dns::without_names().unwrap() + PROXIED;
+    let server = Server::start_with(Options { config, ..Options::default() }, &["ann"]).unwrap();
     let mut second = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\x00\x0c".to_vec();
     second.extend([192, 0, 2, 77, 127, 0, 0, 1, 0x30, 0x39, 0, 25]);
     let headers = [b"PROXY TCP4 192.0.2.77 127.0.0.1 12345 25\r\n".to_vec(), second];

@@ -75,7 +75,7 @@ bench: ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes s
 bench-reading: ## IMAP benchmark beside Dovecot; prints two tables (wants root, takes some minutes)
 	tests/bench/reading.sh
 
-bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prints a table (takes two minutes)
+bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prints a table (takes a minute)
 	tests/bench/contacts.sh
 
 bench-sending: ## Sending benchmark beside Postfix, with dead destinations; prints a table (wants root, takes some minutes)

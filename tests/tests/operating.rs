@@ -12,6 +12,7 @@ use std::{
 };
 
 use securanet_tests::{
+    contacts::await_listed,
     dialogue::Dialogue,
     server::{Options, Server, address, must},
 };
@@ -161,8 +162,10 @@ fn message_of_50_mib_takes_less_than_64_mib_of_memory() {
     let server = Server::start(&["ann"]).unwrap();
     let message = large_message(50 << 20);
     let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO").unwrap();
-    // A small message first, so that one-time allocations do not count.
-    assert!(smtp.deliver("s@x.example", &["ann"], MESSAGE).unwrap().starts_with("250"));
+    // One-time allocations must not count: those of a new node's first tasks, and of its first attachment.
+    await_listed(&server, &address("ann")).unwrap();
+    let small = String::from_utf8(large_message(256 << 10)).unwrap();
+    assert!(smtp.deliver("first@x.example", &["ann"], &small).unwrap().starts_with("250"));
     let process = server.process_id();
     fs::write(format!("/proc/{process}/clear_refs"), "5").unwrap();
     let before = resident_memory(process);

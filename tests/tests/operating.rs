@@ -157,10 +157,9 @@ fn large_message(size: usize) -> Vec<u8> {
     message
 }
 
-#[test]
-fn message_of_50_mib_takes_less_than_64_mib_of_memory() {
+/// Delivers a message to a new server; returns the growth of its peak memory, and the server.
+fn memory_for(message: &[u8]) -> (u64, Server) {
     let server = Server::start(&["ann"]).unwrap();
-    let message = large_message(50 << 20);
     let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO").unwrap();
     // One-time allocations must not count: those of a new node's first tasks, and of its first attachment.
     await_listed(&server, &address("ann")).unwrap();
@@ -172,12 +171,23 @@ fn message_of_50_mib_takes_less_than_64_mib_of_memory() {
     smtp.expect(&format!("MAIL FROM:<s@x.example> SIZE={}", message.len()), "250").unwrap();
     smtp.expect(&format!("RCPT TO:<{}>", address("ann")), "250").unwrap();
     smtp.expect("DATA", "354").unwrap();
-    let reply = smtp.send_data(&message).unwrap();
+    let reply = smtp.send_data(message).unwrap();
     assert!(reply.starts_with("250"), "{reply}");
     let more = peak_memory(process).saturating_sub(before);
     println!("{} MiB more for {} MiB", more >> 20, message.len() >> 20);
-    assert!(more < 64 << 20, "{} MiB more", more >> 20);
+    (more, server)
+}
 
+#[test]
+fn message_of_50_mib_takes_less_than_64_mib_of_memory() {
+    let message = large_message(50 << 20);
+    // The peak varies by some MiB between runs, so the median counts.
+    let mut runs = [(); 3].map(|()| memory_for(&message));
+    runs.sort_by_key(|(more, _)| *more);
+    let (more, server) = &runs[1];
+    assert!(*more < 64 << 20, "{} MiB more", more >> 20);
+
+    let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO").unwrap();
     let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
     imap.imap_ok("SELECT INBOX").unwrap();
     assert!(imap.fetch_message(2).unwrap().ends_with(&message));

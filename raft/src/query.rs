@@ -103,13 +103,14 @@ fn reads_much(query: &Query) -> bool {
                 | DirectoryQuery::Aliases(_)
                 | DirectoryQuery::Lists(_)
                 | DirectoryQuery::Policies
+                | DirectoryQuery::Protection(_)
                 | DirectoryQuery::Source(SourceQuery::Local(_) | SourceQuery::Entries(..))
                 | DirectoryQuery::TlsReportsDue { .. }
                 | DirectoryQuery::TlsReportDomains { .. }
         ),
         Query::Queue(query) => matches!(query, QueueQuery::Pending { .. } | QueueQuery::Held { .. }),
         Query::BlobsReachable(blobs) => blobs.len() > INLINE_ROWS_MAX as usize,
-        Query::Blobs { .. } | Query::DomainUsage => true,
+        Query::Blobs { .. } | Query::DomainUsage | Query::Screening(_) => true,
         Query::Outbound(query) => {
             !matches!(query, OutboundQuery::Content(_) | OutboundQuery::Envelope(_) | OutboundQuery::Depth)
         }

@@ -29,6 +29,7 @@ use securanet_model::{
     outbound::{Acceptance, OutboundCommand},
     record::{self, RecordError},
     request::Proposal,
+    screening::ScreeningCommand,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -147,13 +148,20 @@ pub(crate) fn messages_of(command: &Command) -> Box<dyn Iterator<Item = &NewMess
         Command::Deliver(deliver) => Box::new(std::iter::once(&deliver.message)),
         Command::Account(_, command) => messages_of_account(command),
         Command::Queue(QueueCommand::FanOut(fan_out)) => Box::new(std::iter::once(&fan_out.message)),
-        Command::Outbound(OutboundCommand::Accept(acceptance)) => accepted(acceptance),
-        Command::Outbound(OutboundCommand::Report { message: Some(acceptance), .. }) => accepted(acceptance),
+        Command::Outbound(OutboundCommand::Accept(acceptance) | OutboundCommand::AcceptWithFields(acceptance, _)) => {
+            Box::new(acceptance.messages())
+        }
+        Command::Screening(ScreeningCommand::Quarantine(message)) => {
+            Box::new(message.1.acceptances.iter().flat_map(Acceptance::messages))
+        }
+        Command::Screening(ScreeningCommand::Announce(.., Some(notice))) => Box::new(std::iter::once(&notice.message)),
+        Command::Outbound(OutboundCommand::Report { message: Some(acceptance), .. }) => Box::new(acceptance.messages()),
         Command::Contacts(_, _, BookCommand::PutCard(_, card, _)) => {
             Box::new(card.photo.iter().map(|photo| &photo.content))
         }
         Command::Directory(_)
         | Command::Contacts(..)
+        | Command::Screening(_)
         | Command::Queue(_)
         | Command::Outbound(_)
         | Command::Recover(_)
@@ -183,11 +191,6 @@ fn messages_of_account(command: &AccountCommand) -> Box<dyn Iterator<Item = &New
         | AccountCommand::LockMaildrop { .. }
         | AccountCommand::UnlockMaildrop { .. } => Box::new(std::iter::empty()),
     }
-}
-
-fn accepted(acceptance: &Acceptance) -> Box<dyn Iterator<Item = &NewMessage> + '_> {
-    let inside = acceptance.fan_out.iter().map(|fan_out| &fan_out.message);
-    Box::new(inside.chain(acceptance.outbound.iter().map(|outbound| &outbound.message)))
 }
 
 impl fmt::Debug for Proposed {

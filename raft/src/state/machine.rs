@@ -26,6 +26,7 @@ use securanet_model::{
     outbound::{OutboundCommand, OutboundReply},
     record,
     request::{Proposal, Topic},
+    screening::ScreeningCommand,
 };
 
 use crate::{
@@ -131,7 +132,10 @@ fn fans_out(proposal: &Proposal) -> bool {
     let mut commands = proposal.requests.iter().flat_map(|request| &request.commands);
     commands.any(|command| match command {
         Command::Queue(command) => matches!(command, QueueCommand::FanOut(_) | QueueCommand::Release { .. }),
-        Command::Outbound(OutboundCommand::Accept(acceptance)) => !acceptance.fan_out.is_empty(),
+        Command::Screening(command) => matches!(command, ScreeningCommand::Release(_) | ScreeningCommand::Announce(..)),
+        Command::Outbound(OutboundCommand::Accept(acceptance) | OutboundCommand::AcceptWithFields(acceptance, _)) => {
+            !acceptance.fan_out.is_empty()
+        }
         Command::Outbound(OutboundCommand::Report { message, .. }) => {
             message.as_ref().is_some_and(|acceptance| !acceptance.fan_out.is_empty())
         }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use securanet_model::{
     TenantId, UnixMillis,
-    content::{Ingested, NewMessage},
+    content::{HeaderChange, Ingested, NewMessage},
     limits, record,
     summary::Summary,
 };
@@ -28,6 +28,7 @@ use crate::{
     BlobError, BlobStore, Lease,
     budget::{Budget, Owner, Request, Reservation},
     deposit::Deposit,
+    header_changes,
     identity::identify,
     keys::ContentKeys,
     mime::{
@@ -210,6 +211,21 @@ impl Spool {
     #[must_use]
     pub const fn may_block(&self) -> bool {
         self.bytes.len() as u64 >= limits::BLOB_PART_SIZE_BYTES_MIN
+    }
+
+    /// Like [`Spool::finish`], after changes to the header. The duplicate key is that of the message without them.
+    ///
+    /// # Errors
+    /// Those of [`Spool::finish`].
+    pub fn finish_with(mut self, now: UnixMillis, changes: &[HeaderChange]) -> Result<Ingested, BlobError> {
+        if changes.is_empty() {
+            return self.finish(now);
+        }
+        let header = Header::read(&self.bytes, 0, &Boundaries::new());
+        let duplicate_key =
+            identify(&self.intake.keys, self.tenant, &header, &self.bytes[self.trace_size..]).duplicate_key;
+        header_changes::apply(&mut self.bytes, self.trace_size, changes);
+        Ok(Ingested { duplicate_key, ..self.finish(now)? })
     }
 
     /// Completes the message: splits it, makes its blobs durable, and returns the data for commands.

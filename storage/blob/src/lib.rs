@@ -16,6 +16,7 @@ mod envelope;
 pub mod error;
 pub mod frame;
 pub mod fuzz;
+mod header_changes;
 mod identity;
 pub mod intake;
 pub mod keys;

@@ -46,6 +46,8 @@ pub enum Table {
     RequestsFar = 0x03,
     /// No field: the group's level; no row at the first level.
     Level = 0x04,
+    /// `kind u8 | part u8 | fields`: rows that expire, in any group; the kinds are in `recent.rs`.
+    Recent = 0x05,
 
     // ---- Directory: directory/.
     /// No field: the cluster's fixed settings.
@@ -102,6 +104,8 @@ pub enum Table {
     Lifecycle = 0x2c,
     /// `kind u8 | fields`: sources, links and synchronised entries; the kinds are in `directory/source/rows.rs`.
     Source = 0x2d,
+    /// `account u64`: the restrictions of an account.
+    Restrictions = 0x2e,
 
     // ---- Queue and fan-in: queue/, fanin.rs.
     /// No field: the next item's number and the depths.
@@ -116,10 +120,16 @@ pub enum Table {
     QueuePending = 0x34,
     /// `item u64 | target group u32 | position u32`: a recipient that the target group refused.
     QueueHeld = 0x35,
+    /// `item u64`: additional header fields of an open item of the outbound queue.
+    OutboundFields = 0x36,
+    /// `account u64`: empty; outbound mail of the account is queued as held.
+    HeldSender = 0x37,
     /// `queue group u32`: the sequences below which keys of that queue are settled and deleted here.
     FanInSource = 0x38,
     /// `queue group u32 | sequence u64`: a delivery of that queue that was applied here.
     FanInKey = 0x39,
+    /// No field: the size of the quarantine. `id u64`: the copies of a quarantined message.
+    Quarantine = 0x3a,
 
     // ---- Shared by accounts and queue: reachability.rs.
     /// `tenant u32 | hash 32 | owner kind u8 | owner`: empty; a reference to a blob.

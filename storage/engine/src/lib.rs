@@ -7,8 +7,8 @@
 //!
 //! This file dispatches commands and queries: `requests` stores replies for retries, `directory` is group 0, `account`
 //! has the mailboxes of a shard, `queue` and `fanin` are the two ends of the fan-out, `queue::outbound` is the queue
-//! for remote recipients, `contacts` has the address books. A command runs inside a savepoint, which is rolled back when the command is refused. So a
-//! refused command changes nothing.
+//! for remote recipients, `contacts` has the address books, `screening` the quarantine. A command runs inside a
+//! savepoint, which is rolled back when the command is refused. So a refused command changes nothing.
 
 mod account;
 mod admission;
@@ -25,8 +25,10 @@ pub mod keys;
 mod level;
 mod queue;
 mod reachability;
+mod recent;
 mod recover;
 mod requests;
+mod screening;
 mod tx;
 
 use securanet_kv::{KvError, Read, WriteBatch};
@@ -40,6 +42,7 @@ use securanet_model::{
     outbound::OutboundReply,
     record::RecordError,
     request::{Execute, Proposal, Recover, Topic},
+    screening::ScreeningReply,
 };
 
 use crate::tx::{ReadView, Tx};
@@ -138,7 +141,9 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         Command::Contacts(owner, book, command) if in_directory == (*owner == Owner::Company) => {
             Reply::Contacts(contacts::apply(tx, *owner, book, command)?)
         }
+        Command::Screening(command) if !in_directory => Reply::Screening(screening::apply(tx, clock, command)?),
         Command::Directory(_)
+        | Command::Screening(_)
         | Command::Contacts(..)
         | Command::Account(..)
         | Command::Deliver(_)
@@ -177,6 +182,7 @@ const fn is_refusal(reply: &Reply) -> bool {
                     | OutboundReply::OutOfBounds
             )
             | Reply::Contacts(BookReply::Refused(_))
+            | Reply::Screening(ScreeningReply::NotFound | ScreeningReply::Full)
             | Reply::Unknown
             | Reply::WrongGroup
     )
@@ -245,8 +251,12 @@ pub fn answer(view: &dyn Read, space: Space, query: &Query) -> Result<Answer, En
         Query::Contacts(owner, query) if in_directory == (*owner == Owner::Company) => {
             Answer::Contacts(contacts::answer(view, *owner, query)?)
         }
-        Query::Directory(_) | Query::Account(..) | Query::Queue(_) | Query::Outbound(_) | Query::Contacts(..) => {
-            Answer::WrongGroup
-        }
+        Query::Screening(query) if !in_directory => Answer::Screening(screening::answer(view, query)?),
+        Query::Screening(_)
+        | Query::Directory(_)
+        | Query::Account(..)
+        | Query::Queue(_)
+        | Query::Outbound(_)
+        | Query::Contacts(..) => Answer::WrongGroup,
     })
 }

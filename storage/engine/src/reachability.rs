@@ -4,7 +4,8 @@
 //! row may be deleted once the blob store has no other reason to keep it.
 //!
 //! Key: `tenant u32 | hash 32 | kind u8 | owner`; kind 1 is a message of an account (`account u64 | email u64`),
-//! kind 2 an item of the queue (`item u64`), kind 3 an item of its outbound part (`item u64`). The value is empty.
+//! kind 2 an item of the queue (`item u64`), kind 3 an item of its outbound part (`item u64`), kind 4 a quarantined
+//! message (`id u64`). The value is empty.
 
 use securanet_model::{AccountId, BlobId, EmailId};
 
@@ -22,6 +23,8 @@ pub(crate) enum Owner {
     QueueItem(u64),
     /// An item of the queue's outbound part.
     OutboundItem(u64),
+    /// A quarantined message.
+    Quarantined(u64),
 }
 
 /// The key prefix of all rows of a blob.
@@ -47,5 +50,6 @@ fn row_key(tx: &Tx<'_>, blob: &BlobId, owner: Owner) -> Key {
         Owner::Email(account, email) => key.u8(1).u64(account.get()).u64(email.get()),
         Owner::QueueItem(item) => key.u8(2).u64(item),
         Owner::OutboundItem(item) => key.u8(3).u64(item),
+        Owner::Quarantined(id) => key.u8(4).u64(id),
     }
 }

@@ -82,6 +82,19 @@ pub struct Ingested {
     pub lease_until: UnixMillis,
 }
 
+/// Size of all changes to the header of one message.
+pub const HEADER_CHANGES_BYTES_MAX: usize = 64 * 1024;
+
+/// A change that a filter makes to the header of a received message. A field includes its name and its CRLF.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum HeaderChange {
+    /// Inserts a field before the one at this position, counted from 0; at the end if there is none.
+    Insert(u32, Vec<u8>),
+    /// Replaces one of the received fields with a name, counted from 0; an empty field deletes it. If there is none, the
+    /// field is added at the end.
+    Replace(String, u32, Vec<u8>),
+}
+
 /// `serde_bytes` for a `Vec<u8>`: one length and one copy instead of element by element.
 pub mod bytes_field {
     use std::fmt;

@@ -9,6 +9,7 @@ use crate::{
     lifecycle::{EnrolmentSecret, Lifecycle, LifecycleCommand},
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
     policy::{PolicyError, Scope},
+    protection::{ProtectionAnswer, ProtectionCommand, ProtectionQuery},
     sending::{Grant, RelayGrant, SenderPermission},
     source::{SourceAnswer, SourceCommand, SourceQuery},
     sts::StsPolicyRow,
@@ -399,6 +400,8 @@ pub enum DirectoryCommand {
     Lifecycle(LifecycleCommand),
     /// Changes sources, links or synchronised entries.
     Source(SourceCommand),
+    /// Changes counters, bans, restrictions of accounts or DMARC reports.
+    Protection(Box<ProtectionCommand>),
 }
 
 impl From<LifecycleCommand> for DirectoryCommand {
@@ -579,6 +582,8 @@ pub enum DirectoryQuery {
     EnrolmentSecrets,
     /// Sources, links and synchronised entries.
     Source(SourceQuery),
+    /// Counters, bans, restrictions of accounts and DMARC reports.
+    Protection(ProtectionQuery),
 }
 
 /// A local account that an address resolves to.
@@ -731,4 +736,6 @@ pub enum DirectoryAnswer {
     EnrolmentSecrets(Vec<EnrolmentSecret>),
     /// To `Source`.
     Source(SourceAnswer),
+    /// To `Protection`.
+    Protection(Box<ProtectionAnswer>),
 }

@@ -34,8 +34,11 @@ impl Level {
     /// Adds [`crate::source`] and [`crate::contacts`]: their commands, queries, tables and policies, and mail that is
     /// relayed to Exchange.
     pub const FIFTH: Self = Self(5);
+    /// Adds [`crate::protection`] and [`crate::screening`]: their commands, queries, tables and policies, delivery to
+    /// Junk, header fields of outbound messages, and holds of senders.
+    pub const SIXTH: Self = Self(6);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self::SIXTH;
 
     /// A level by its number.
     #[must_use]
@@ -70,6 +73,9 @@ impl Command {
             Self::Account(_, command) => command.level(),
             Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
             Self::Contacts(..) | Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
+            Self::Screening(_)
+            | Self::Directory(DirectoryCommand::Protection(_))
+            | Self::Outbound(OutboundCommand::AcceptWithFields(..) | OutboundCommand::HoldSender(..)) => Level::SIXTH,
             Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
             Self::Outbound(OutboundCommand::Accept(acceptance))
             | Self::Outbound(OutboundCommand::Report { message: Some(acceptance), .. })

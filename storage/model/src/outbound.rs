@@ -25,6 +25,14 @@ pub struct Acceptance {
     pub outbound: Vec<Outbound>,
 }
 
+impl Acceptance {
+    /// The content of all its messages.
+    pub fn messages(&self) -> impl Iterator<Item = &NewMessage> {
+        let local = self.fan_out.iter().map(|fan_out| &fan_out.message);
+        local.chain(self.outbound.iter().map(|outbound| &outbound.message))
+    }
+}
+
 /// A message for external recipients.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Outbound {
@@ -369,6 +377,10 @@ pub enum OutboundCommand {
     },
     /// Deletes finished messages older than the retention of traces: at most 1,000 per command.
     Forget,
+    /// Like `Accept`; the outbound messages get these header fields, each with its CRLF, when they are delivered.
+    AcceptWithFields(Box<Acceptance>, String),
+    /// Sets whether messages that an account submits from now on are queued as held.
+    HoldSender(AccountId, bool),
 }
 
 /// An operator's action on recipients.
@@ -630,6 +642,8 @@ pub enum OutboundQuery {
     Depth,
     /// One message without its recipients, with the data that an attempt needs. Answered as `Item`.
     Envelope(u64),
+    /// The additional header fields of an unfinished message.
+    Fields(u64),
 }
 
 /// Counters of a group's outbound queue.
@@ -678,4 +692,6 @@ pub enum OutboundAnswer {
     Content(Option<Box<NewMessage>>),
     /// To `Depth`.
     Depth(OutboundDepth),
+    /// To `Fields`; empty if there are none.
+    Fields(String),
 }

@@ -3,9 +3,14 @@
 //! "By policy" in the manual refers to a row of [`CATALOGUE`]. The directory stores a value for the cluster, a domain
 //! or an account; the narrowest scope wins. Only policies of the catalogue can be set.
 
+mod catalogue;
+pub mod filter;
+pub mod protection;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{AccountId, DomainId, DomainName, contacts, level::Level, sending::Network, source};
+pub use self::catalogue::{CATALOGUE, REPLACE_AFTER};
+use crate::{AccountId, DomainId, DomainName, level::Level, sending::Network};
 
 /// Type of a policy's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +39,33 @@ pub enum Kind {
     Networks,
     /// A host name, or none.
     Host,
+    /// Domains separated by commas, or none. See [`domains_of`].
+    Domains,
+    /// File name extensions separated by commas, or none. See [`extensions_of`].
+    Extensions,
+}
+
+/// Entries of a list of domains or extensions.
+const NAMES_MAX: usize = 200;
+
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ';', ' ']).map(|entry| entry.trim_start_matches(['*', '.', '@'])).filter(|entry| !entry.is_empty())
+}
+
+/// Parses a list such as `example.org, example.net`; `None` if it is invalid or too long.
+#[must_use]
+pub fn domains_of(list: &str) -> Option<Vec<DomainName>> {
+    let domains: Option<Vec<_>> = entries(list).map(|entry| DomainName::parse(entry).ok()).collect();
+    domains.filter(|domains| domains.len() <= NAMES_MAX)
+}
+
+/// Parses a list such as `exe, .JS, *.lnk` to lower case without dots; `None` if it is invalid or too long.
+#[must_use]
+pub fn extensions_of(list: &str) -> Option<Vec<String>> {
+    let is_valid =
+        |entry: &str| entry.len() <= 20 && entry.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let all: Option<Vec<_>> = entries(list).map(|entry| is_valid(entry).then(|| entry.to_ascii_lowercase())).collect();
+    all.filter(|extensions| extensions.len() <= NAMES_MAX)
 }
 
 /// Parses a list such as `192.0.2.0/24, 2001:db8::7`; `None` if it is invalid or has more than 100 networks.
@@ -99,240 +131,6 @@ pub struct Policy {
     pub about: &'static str,
 }
 
-/// The policy for how long an unreachable store keeps its votes.
-pub const REPLACE_AFTER: &str = "cluster.replace_after";
-/// Longest delay between two attempts: 30 days.
-const RETRY_SECONDS_MAX: u32 = 30 * 86_400;
-
-/// All policies, sorted by key.
-pub const CATALOGUE: &[Policy] = &[
-    Policy {
-        key: "account.app_passwords",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "true",
-        per_domain: true,
-        per_account: true,
-        about: "whether app passwords may be used to log in",
-    },
-    Policy {
-        key: REPLACE_AFTER,
-        kind: Kind::Durations { count_min: 1, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
-        unit: "",
-        default: "10m",
-        per_domain: false,
-        per_account: false,
-        about: "time, at least 10s, for which a store may be unreachable before other stores take over its votes",
-    },
-    Policy {
-        key: contacts::ANONYMOUS_NETWORKS,
-        kind: Kind::Networks,
-        unit: "",
-        default: "",
-        per_domain: false,
-        per_account: false,
-        about: "networks, such as those of printers, that may search the company address list by LDAP without a login",
-    },
-    Policy {
-        key: contacts::COLLECT,
-        kind: Kind::Boolean,
-        unit: "",
-        default: "false",
-        per_domain: true,
-        per_account: true,
-        about: "whether external recipients of submitted mail are added to the address book Collected addresses",
-    },
-    Policy {
-        key: contacts::COMPANY_LIST,
-        kind: Kind::Word(&["all", "domain", "none"]),
-        unit: "",
-        default: "all",
-        per_domain: true,
-        per_account: true,
-        about: "the part of the company address list that an account sees; domain: entries of its own domain and of no domain",
-    },
-    Policy {
-        key: contacts::EXCHANGE_HOST,
-        kind: Kind::Host,
-        unit: "",
-        default: "",
-        per_domain: true,
-        per_account: false,
-        about: "host to which Autodiscover refers users whose mailbox is on Exchange",
-    },
-    Policy {
-        key: contacts::SYNC_CARDS_MAX,
-        kind: Kind::Number { min: 0, max: contacts::COMPANY_CARDS_MAX },
-        unit: "cards",
-        default: "5000",
-        per_domain: true,
-        per_account: true,
-        about: "size above which the company address list can be searched but not synchronised",
-    },
-    Policy {
-        key: "login.scram",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "true",
-        per_domain: true,
-        per_account: false,
-        about: "whether a SCRAM-SHA-256 verifier is stored in addition to the argon2id one when a password is set",
-    },
-    Policy {
-        key: "queue.double_bounce",
-        kind: Kind::Word(&["drop", "postmaster"]),
-        unit: "",
-        default: "drop",
-        per_domain: false,
-        per_account: false,
-        about: "action for a bounce that cannot be delivered: count and drop it, or notify the postmaster",
-    },
-    Policy {
-        key: "queue.no_such_domain_retry_after",
-        kind: Kind::Durations { count_min: 0, count_max: 32, seconds_max: RETRY_SECONDS_MAX },
-        unit: "",
-        default: "5m,10m,15m,30m",
-        per_domain: true,
-        per_account: true,
-        about: "delays before the retries of mail for a domain that is missing or has no mail host; then the mail bounces",
-    },
-    Policy {
-        key: "queue.retry_after",
-        kind: Kind::Durations { count_min: 0, count_max: 32, seconds_max: RETRY_SECONDS_MAX },
-        unit: "",
-        default: "15m,2h,1d,3d",
-        per_domain: true,
-        per_account: true,
-        about: "delays before the retries of mail that a destination did not accept; after the last retry the mail bounces",
-    },
-    Policy {
-        key: "queue.warn_after",
-        kind: Kind::Durations { count_min: 0, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
-        unit: "",
-        default: "4h",
-        per_domain: true,
-        per_account: true,
-        about: "age of an undelivered message at which its sender gets a delay notice; empty: never",
-    },
-    Policy {
-        key: "smtp.over_quota_reply",
-        kind: Kind::Word(&["452", "552"]),
-        unit: "",
-        default: "452",
-        per_domain: true,
-        per_account: true,
-        about: "reply to RCPT for an account over quota: with 452 the sender retries, with 552 the message bounces at once",
-    },
-    Policy {
-        key: "smtp.subaddress_folder",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "true",
-        per_domain: true,
-        per_account: true,
-        about: "whether mail for user+folder@domain is delivered to that folder if it exists",
-    },
-    Policy {
-        key: "smtp.success_reports",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "true",
-        per_domain: false,
-        per_account: false,
-        about: "whether unauthenticated senders get a delivery notification on success (DSN) if they request it",
-    },
-    Policy {
-        key: source::CACHED_VERIFIER_LIFETIME,
-        kind: Kind::Number { min: 0, max: 720 },
-        unit: "hours",
-        default: "72",
-        per_domain: true,
-        per_account: true,
-        about: "time after a login in which its password is accepted while the source does not respond; 0: never",
-    },
-    Policy {
-        key: source::MAIL_AFTER_LEAVING,
-        kind: Kind::Boolean,
-        unit: "",
-        default: "true",
-        per_domain: true,
-        per_account: true,
-        about: "whether a user who is disabled or missing in the source still receives mail; shared mailboxes always do",
-    },
-    Policy {
-        key: source::OFFER_SCRAM,
-        kind: Kind::Boolean,
-        unit: "",
-        default: "false",
-        per_domain: false,
-        per_account: false,
-        about: "whether SCRAM is offered although a source exists; clients that choose it cannot log in to linked accounts",
-    },
-    Policy {
-        key: source::RETENTION,
-        kind: Kind::Number { min: 1, max: 36_500 },
-        unit: "days",
-        default: "30",
-        per_domain: true,
-        per_account: true,
-        about: "time until the account of a user who is missing in the source is removed with its mail",
-    },
-    Policy {
-        key: source::VERIFY_RECIPIENTS,
-        kind: Kind::Boolean,
-        unit: "",
-        default: "false",
-        per_domain: true,
-        per_account: false,
-        about: "whether mail for an unknown address is relayed to Exchange if Exchange accepts the address at RCPT",
-    },
-    Policy {
-        key: "submission.address_literals",
-        kind: Kind::Word(&["refuse", "send"]),
-        unit: "",
-        default: "refuse",
-        per_domain: true,
-        per_account: true,
-        about: "whether mail for address literals, such as user@[192.0.2.9], is refused or sent",
-    },
-    Policy {
-        key: "submission.copy_to_sent",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "false",
-        per_domain: true,
-        per_account: true,
-        about: "whether submitted mail is also stored in the account's Sent mailbox; a client's own upload then reuses that copy",
-    },
-    Policy {
-        key: "submission.hide_client",
-        kind: Kind::Boolean,
-        unit: "",
-        default: "false",
-        per_domain: true,
-        per_account: true,
-        about: "whether the Received field of submitted mail omits the client's address",
-    },
-    Policy {
-        key: "submission.messages_per_hour",
-        kind: Kind::Number { min: 0, max: 1_000_000 },
-        unit: "messages",
-        default: "1000",
-        per_domain: true,
-        per_account: true,
-        about: "messages that an account may submit per hour at each gateway; 0: unlimited",
-    },
-    Policy {
-        key: "submission.recipients_per_hour",
-        kind: Kind::Number { min: 0, max: 10_000_000 },
-        unit: "recipients",
-        default: "2000",
-        per_domain: true,
-        per_account: true,
-        about: "recipients that an account may send to per hour at each gateway; 0: unlimited",
-    },
-];
-
 /// Reason why a policy cannot be set to a value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum PolicyError {
@@ -365,11 +163,26 @@ pub fn find(key: &str) -> Option<&'static Policy> {
 pub fn level(key: &str) -> Level {
     match key.split_once('.') {
         Some(("source" | "contacts", _)) => Level::FIFTH,
+        Some(("filter" | "protection", _)) => Level::SIXTH,
         _ => Level::FIRST,
     }
 }
 
 impl Policy {
+    /// A policy that domains and accounts can have too.
+    const fn new(key: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Self {
+        Self { key, kind, unit: "", default, per_domain: true, per_account: true, about }
+    }
+
+    /// The same for a number from 0.
+    const fn number(key: &'static str, unit: &'static str, default: &'static str, about: &'static str) -> Self {
+        Self { unit, ..Self::new(key, Kind::Number { min: 0, max: 10_000_000 }, default, about) }
+    }
+
+    const fn of_cluster(self) -> Self {
+        Self { per_domain: false, per_account: false, ..self }
+    }
+
     /// Checks a value and a scope against this row.
     ///
     /// # Errors
@@ -392,6 +205,10 @@ impl Policy {
             Kind::Word(words) => (words.contains(&value), format!("one of {}", words.join(", "))),
             Kind::Networks => (networks_of(value).is_some(), "up to 100 networks such as 192.0.2.0/24".to_owned()),
             Kind::Host => (value.is_empty() || DomainName::parse(value).is_ok(), "a host name, or empty".to_owned()),
+            Kind::Domains => (domains_of(value).is_some(), format!("up to {NAMES_MAX} domains such as example.org")),
+            Kind::Extensions => {
+                (extensions_of(value).is_some(), format!("up to {NAMES_MAX} extensions such as exe,js"))
+            }
             Kind::Durations { count_min, count_max, seconds_max } => (
                 seconds_of(value).is_some_and(|times| {
                     (count_min..=count_max).contains(&times.len())

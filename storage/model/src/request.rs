@@ -11,6 +11,7 @@ use crate::{
     level::Level,
     nodes::NodeName,
     outbound::{OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply},
+    screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply},
 };
 
 /// A change to a group.
@@ -34,6 +35,8 @@ pub enum Command {
     RaiseLevel(Level),
     /// To the address book with this name.
     Contacts(Owner, String, BookCommand),
+    /// To the quarantine, the records or the training jobs (shards only).
+    Screening(ScreeningCommand),
 }
 
 /// Changes after a group was rebuilt from a single replica. Acknowledged changes may be lost, and the numbers assigned
@@ -87,6 +90,8 @@ pub enum Reply {
     Level(Level),
     /// To `Contacts`.
     Contacts(BookReply),
+    /// To `Screening`.
+    Screening(ScreeningReply),
 }
 
 /// A request: commands that one group commits together, in order, in one log entry.
@@ -138,6 +143,8 @@ pub enum Query {
     Outbound(OutboundQuery),
     /// About the address books of an owner.
     Contacts(Owner, BookQuery),
+    /// About the quarantine, the records or the training jobs.
+    Screening(ScreeningQuery),
 }
 
 /// Totals of a group.
@@ -187,6 +194,8 @@ pub enum Answer {
     Outbound(OutboundAnswer),
     /// To `Contacts`.
     Contacts(BookAnswer),
+    /// To `Screening`.
+    Screening(ScreeningAnswer),
 }
 
 /// The state that a session has seen. A replica that has applied less does not answer the session's queries.

@@ -175,6 +175,20 @@ pub struct Network {
 pub struct NetworkError(String);
 
 impl Network {
+    /// The network around an address, with one prefix length for IPv4 and one for IPv6.
+    #[must_use]
+    pub fn around(address: IpAddr, (of_ipv4, of_ipv6): (u8, u8)) -> Self {
+        let address = address.to_canonical();
+        let prefix = if address.is_ipv4() { of_ipv4.min(32) } else { of_ipv6.min(128) };
+        Self { address: mask(address, prefix), prefix }
+    }
+
+    /// Whether it contains all of another network.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        self.prefix <= other.prefix && self.contains(other.address)
+    }
+
     /// Whether it contains the address. An IPv4 address mapped into IPv6 counts as the IPv4 address.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {

@@ -5,7 +5,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use securanet_model::{
-    AccountId, EmailId, Epoch, GroupId, StoreError, TenantId, account::AccountRef, content::Ingested, record,
+    AccountId, EmailId, Epoch, GroupId, StoreError, TenantId,
+    account::AccountRef,
+    content::{HeaderChange, Ingested},
+    record,
 };
 
 use crate::{WireError, convert::decode, proto};
@@ -39,6 +42,8 @@ pub enum PutStep {
     Bytes(Bytes),
     /// The end, with the size in bytes.
     End(u64),
+    /// Changes to the header, directly before the end.
+    HeaderChanges(Vec<HeaderChange>),
 }
 
 /// The store's reply on that stream.
@@ -105,6 +110,7 @@ pub fn put_to_wire(step: PutStep) -> proto::PutFrame {
         }
         PutStep::Bytes(bytes) => Frame::Bytes(bytes),
         PutStep::End(size) => Frame::EndSizeBytes(size),
+        PutStep::HeaderChanges(changes) => Frame::HeaderChanges(record::encode(&changes)),
     };
     proto::PutFrame { frame: Some(frame) }
 }
@@ -129,6 +135,9 @@ pub fn put_from_wire(message: proto::PutFrame) -> Result<PutStep, WireError> {
         }),
         Some(Frame::Bytes(bytes)) => Ok(PutStep::Bytes(within("bytes", bytes, 1)?)),
         Some(Frame::EndSizeBytes(size)) => Ok(PutStep::End(size)),
+        Some(Frame::HeaderChanges(bytes)) => {
+            Ok(PutStep::HeaderChanges(decode("header_changes", &within("header_changes", bytes.into(), 1)?)?))
+        }
     }
 }
 

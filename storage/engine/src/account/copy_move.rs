@@ -14,6 +14,7 @@ use super::{
     change::{Change, Step},
     copies,
     instances::{self, Mailbox},
+    junk,
     keywords::Keywords,
     mailboxes,
     records::Instance,
@@ -34,6 +35,7 @@ pub(super) fn copy_messages(
     if level::level(&change.tx.view())? >= Level::SECOND {
         copies::check_limit(change, found.len() as u64)?;
     }
+    junk::train(change, (from, to), found.iter().map(|(_, instance)| instance.email))?;
     Ok(AccountReply::Uids(add_instances(change, found, target)?))
 }
 
@@ -50,6 +52,7 @@ pub(super) fn move_messages(
     if found.is_empty() {
         return Ok(AccountReply::Uids(UidMap::default()));
     }
+    junk::train(change, (from, to), found.iter().map(|(_, instance)| instance.email))?;
     source.remove_instances(change, &found)?;
     source.close(change);
     // Opened after the source is closed, because it may be the same mailbox.

@@ -7,6 +7,8 @@
 use securanet_model::{
     Flags, MailboxId, MailboxName, UnixMillis,
     delivery::{Deliver, DeliverTo, Delivered, QuotaRule},
+    level::Level,
+    screening::JUNK_FOLDER,
 };
 
 use super::{
@@ -14,10 +16,11 @@ use super::{
     duplicates,
     emails::{self, Incoming},
     instances::Mailbox,
+    junk,
     mailboxes::INBOX,
     names,
 };
-use crate::{EngineError, tx::Tx};
+use crate::{EngineError, level, tx::Tx};
 
 /// Delivers to each recipient; the outcomes are in their order.
 pub(super) fn deliver(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver) -> Result<Vec<Delivered>, EngineError> {
@@ -52,7 +55,11 @@ fn deliver_to(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver, to: &Delive
     if deliver.quota == QuotaRule::Enforced {
         emails::check_quota(&change, &[incoming])?;
     }
-    let mut mailbox = Mailbox::open(&change, folder(&change, to.folder.as_deref())?)?;
+    let mailbox = match to.folder.as_deref() {
+        Some(JUNK_FOLDER) if level::level(&change.tx.view())? >= Level::SIXTH => junk::mailbox(&mut change)?,
+        name => folder(&change, name)?,
+    };
+    let mut mailbox = Mailbox::open(&change, mailbox)?;
     let email = emails::create(&mut change, incoming)?;
     let uid = mailbox.add_instance(&mut change, email, incoming.size_bytes(), Flags::default())?;
     let stored = Delivered::Stored { mailbox: mailbox.id, uid, email };

@@ -30,6 +30,7 @@ mod expunge;
 mod flags;
 mod info;
 mod instances;
+mod junk;
 mod keywords;
 mod mailboxes;
 mod maildrop;

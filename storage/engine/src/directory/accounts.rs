@@ -125,6 +125,7 @@ pub(super) fn delete(tx: &mut Tx<'_>, id: AccountId) -> Outcome {
     grants::forget(tx, id)?;
     forwardings::forget(tx, id)?;
     credentials::forget(tx, id);
+    super::protection::restrictions::forget(tx, id)?;
     let key = tx.key(Table::Account).u64(id.get());
     tx.delete(key);
     Ok(DirectoryReply::Done)

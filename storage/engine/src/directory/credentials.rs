@@ -58,6 +58,14 @@ pub(super) fn set_password(tx: &mut Tx<'_>, id: AccountId, password: Option<&Ver
     Ok(DirectoryReply::Done)
 }
 
+/// Removes the password and all app passwords.
+pub(super) fn revoke_all(tx: &mut Tx<'_>, id: AccountId) -> Result<(), Failure> {
+    accounts::raise_credential_version(tx, id)?;
+    let row = CredentialsRow { password: None, app_passwords: Vec::new(), ..get(&tx.view(), id)? };
+    store(tx, id, &row);
+    Ok(())
+}
+
 pub(super) fn add_app_password(
     tx: &mut Tx<'_>,
     clock: UnixMillis,

@@ -28,6 +28,7 @@ mod lists;
 mod nodes;
 mod pages;
 mod policies;
+mod protection;
 mod references;
 mod relays;
 mod resolve;
@@ -87,7 +88,9 @@ pub(crate) fn apply(
                     | DirectoryCommand::SettleTlsReport { .. }
                     | DirectoryCommand::SendTlsReports { .. }
             );
-            let is_silent = matches!(command, DirectoryCommand::Source(command) if !command.notifies());
+            let is_silent = matches!(command, DirectoryCommand::Source(command) if !command.notifies())
+                || matches!(command, DirectoryCommand::Protection(command) if !command.notifies());
+            protection::restrictions::follow(tx, clock, command)?;
             if !of_strangers && !is_silent {
                 tx.touch(Topic::Directory);
             }
@@ -165,6 +168,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::SetNodeState { name, state } => nodes::set_state(tx, name, *state),
         C::Lifecycle(command) => lifecycle::apply(tx, clock, command),
         C::Source(command) => source::apply(tx, clock, command),
+        C::Protection(command) => protection::apply(tx, clock, command),
     }
 }
 
@@ -214,6 +218,7 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &DirectoryQuery) -> Result<Dire
         Q::Lifecycle => A::Lifecycle(lifecycle::state(view)?),
         Q::EnrolmentSecrets => A::EnrolmentSecrets(lifecycle::secrets(view)?),
         Q::Source(query) => A::Source(source::answer(view, query)?),
+        Q::Protection(query) => A::Protection(Box::new(protection::answer(view, query)?)),
     })
 }
 

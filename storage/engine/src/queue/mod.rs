@@ -130,6 +130,14 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &QueueQuery) -> Result<QueueAns
     }
 }
 
+/// The numbers of pending deliveries and held recipients of some items.
+pub(crate) fn progress(view: &ReadView<'_>, items: &[u64]) -> Result<(u32, u32), EngineError> {
+    items.iter().try_fold((0_u32, 0_u32), |(open, held), item| {
+        let state: Option<ItemState> = view.get_record(&view.key(Table::QueueItemState).u64(*item))?;
+        Ok(state.map_or((open, held), |state| (open.saturating_add(state.open), held.saturating_add(state.held))))
+    })
+}
+
 fn counters(view: &ReadView<'_>) -> Result<Counters, EngineError> {
     let counters = view.get_record(&view.key(Table::QueueCounters))?;
     Ok(counters.unwrap_or(Counters { next_item: 1, pending: 0, held: 0 }))

@@ -112,7 +112,7 @@ fn login_key(view: &ReadView<'_>, name: &str) -> Key {
     rows::key(view, Kind::LoginName).text(name)
 }
 
-pub(super) fn cache_verifier(
+pub(in super::super) fn cache_verifier(
     tx: &mut Tx<'_>,
     id: AccountId,
     credential_version: u64,

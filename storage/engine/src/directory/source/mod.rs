@@ -17,7 +17,7 @@ use securanet_model::{
     source::{SourceAnswer, SourceCommand, SourceName, SourceQuery, SyncChange},
 };
 
-pub(super) use self::links::{forget_account, link_of, receives_mail};
+pub(super) use self::links::{cache_verifier, forget_account, link_of, receives_mail};
 use super::{Failure, Outcome, accounts, addresses};
 use crate::{
     EngineError,
@@ -103,7 +103,10 @@ pub(super) fn check_not_managed(view: &ReadView<'_>, command: &DirectoryCommand)
     managed.map_or(Ok(()), |(what, source)| Err(invalid(format!("{what} comes from source {source}: change it there"))))
 }
 
-fn managed_address(view: &ReadView<'_>, address: &Address) -> Result<Option<(String, SourceName)>, EngineError> {
+pub(super) fn managed_address(
+    view: &ReadView<'_>,
+    address: &Address,
+) -> Result<Option<(String, SourceName)>, EngineError> {
     Ok(rows::owner(view, address)?.map(|owner| (address.to_string(), owner.source)))
 }
 

@@ -253,6 +253,10 @@ impl<'t, 'b> Change<'t, 'b> {
         for blob in &message.blobs {
             reachability::remove(self.tx, &blob.id, Owner::OutboundItem(number));
         }
+        let fields = self.keys.item(Table::OutboundFields, number);
+        if self.tx.contains(&fields)? {
+            self.tx.delete(fields);
+        }
         self.tx.delete(key);
         Ok(())
     }

@@ -45,6 +45,22 @@ pub(super) fn accept(
     Ok(reply)
 }
 
+/// The same; new items get header fields.
+pub(super) fn accept_with(
+    tx: &mut Tx<'_>,
+    clock: UnixMillis,
+    acceptance: &Acceptance,
+    fields: &str,
+) -> Result<OutboundReply, EngineError> {
+    let reply = accept(tx, clock, acceptance)?;
+    if let OutboundReply::Accepted(items) = &reply {
+        for accepted in items.iter().filter(|accepted| !accepted.repeat) {
+            tx.put_record(tx.key(Table::OutboundFields).u64(accepted.item), fields);
+        }
+    }
+    Ok(reply)
+}
+
 /// Accepts the messages of a submission or a report.
 pub(super) fn accept_all(change: &mut Change<'_, '_>, acceptance: &Acceptance) -> Result<OutboundReply, EngineError> {
     if !is_bounded(acceptance) {
@@ -84,8 +100,12 @@ fn add_item(change: &mut Change<'_, '_>, outbound: &Outbound) -> Result<u64, Eng
     let open = u32::try_from(outbound.recipients.len()).map_err(|_| inconsistent("an item has too many recipients"))?;
     store_item(change, number, outbound, open);
     let class = classify(change, outbound)?;
+    let is_held = match outbound.origin {
+        Origin::Account(account) => change.tx.contains(&change.tx.key(Table::HeldSender).u64(account.get()))?,
+        _ => false,
+    };
     for (position, to) in (0..open).zip(&outbound.recipients) {
-        add_recipient(change, RecipientId { item: number, position }, to, (outbound, class))?;
+        add_recipient(change, RecipientId { item: number, position }, to, (outbound, class, is_held))?;
     }
     change.touch();
     Ok(number)
@@ -124,7 +144,7 @@ fn add_recipient(
     change: &mut Change<'_, '_>,
     place: RecipientId,
     to: &OutboundRecipient,
-    (outbound, class): (&Outbound, Class),
+    (outbound, class, is_held): (&Outbound, Class, bool),
 ) -> Result<(), EngineError> {
     let deadline = outbound.options.deliver_by;
     let mut row = Recipient {
@@ -151,7 +171,9 @@ fn add_recipient(
         change.plan_delay(place, &mut row, deadline.by)?;
     }
     let due = outbound.hold_until.map_or(change.clock, |hold| hold.max(change.clock));
-    row.state = State::Waiting { due: schedule::limit(&row, due) };
+    if !is_held {
+        row.state = State::Waiting { due: schedule::limit(&row, due) };
+    }
     let destination = &mut change.destination(&to.destination)?.row;
     destination.open = destination.open.saturating_add(1);
     change.enter(place, &row)?;

@@ -100,6 +100,7 @@ use self::rows::{Counters, Keys};
 use crate::{
     EngineError,
     counter_jump::JUMP,
+    keys::Table,
     tx::{ReadView, Tx},
 };
 
@@ -130,6 +131,8 @@ pub(crate) fn apply(
         }
         OutboundCommand::Operate { places, action } => operate::operate(tx, clock, places, action),
         OutboundCommand::Forget => forget::forget(tx, clock),
+        OutboundCommand::AcceptWithFields(acceptance, fields) => enter::accept_with(tx, clock, acceptance, fields),
+        OutboundCommand::HoldSender(account, is_held) => Ok(operate::hold_sender(tx, *account, *is_held)),
     }
 }
 
@@ -160,6 +163,9 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &OutboundQuery) -> Result<Outbo
         OutboundQuery::Content(number) => OutboundAnswer::Content(trace::content(view, *number)?.map(Box::new)),
         OutboundQuery::Depth => OutboundAnswer::Depth(timers::depth(view)?),
         OutboundQuery::Envelope(number) => OutboundAnswer::Item(trace::envelope(view, *number)?.map(Box::new)),
+        OutboundQuery::Fields(number) => {
+            OutboundAnswer::Fields(view.get_record(&view.key(Table::OutboundFields).u64(*number))?.unwrap_or_default())
+        }
     })
 }
 

@@ -4,7 +4,7 @@
 //! only a successful outcome still counts.
 
 use securanet_model::{
-    UnixMillis,
+    AccountId, UnixMillis,
     outbound::{Action, OutboundReply, RecipientId, State},
 };
 
@@ -15,7 +15,7 @@ use super::{
     enter::is_destination,
     rows::{Recipient, less},
 };
-use crate::{EngineError, tx::Tx};
+use crate::{EngineError, keys::Table, tx::Tx};
 
 pub(super) fn operate(
     tx: &mut Tx<'_>,
@@ -31,6 +31,17 @@ pub(super) fn operate(
     let done = places.iter().map(|place| operate_one(&mut change, *place, action)).collect::<Result<_, _>>()?;
     change.close()?;
     Ok(OutboundReply::Operated(done))
+}
+
+/// Sets whether new messages of an account are queued as held.
+pub(super) fn hold_sender(tx: &mut Tx<'_>, account: AccountId, is_held: bool) -> OutboundReply {
+    let key = tx.key(Table::HeldSender).u64(account.get());
+    if is_held {
+        tx.put(key, Vec::new())
+    } else {
+        tx.delete(key)
+    }
+    OutboundReply::Done { more: false }
 }
 
 /// Applies the action. Returns whether the state allowed it.

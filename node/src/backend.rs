@@ -14,7 +14,8 @@ use securanet_gateway::{
     connection::Shutdown,
     contacts::{self, AddressBooks},
     link::Link,
-    model::GroupId,
+    model::{GroupId, screening},
+    quarantine,
     remote::RemoteStore,
 };
 use tokio::{
@@ -128,6 +129,18 @@ impl Backend {
             tokio::select! {
                 () = draining => {}
                 () = contacts::local::follow(&books, || groups.is_leader(GroupId::DIRECTORY)) => {}
+            }
+        });
+    }
+
+    /// Sends the notices of the quarantine, and deletes its old messages, while this store leads its group.
+    pub(crate) fn maintain_quarantine(&self, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
+        let Self::Local(local) = self else { return };
+        let (groups, client, draining) = (local.groups.clone(), self.client(), shutdown.draining());
+        tasks.spawn(async move {
+            tokio::select! {
+                () = draining => {}
+                () = quarantine::maintain(&client, || groups.is_leader(screening::GROUP)) => {}
             }
         });
     }

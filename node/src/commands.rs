@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{AdminApi, escape},
+    break_ins,
     cli::{Account, Alias, Domain, Held, List, Mailbox, Password, Policy, QuotaArgs},
     forward,
     terminal::say,
@@ -37,8 +38,13 @@ pub(crate) fn time(unix_millis: Option<u64>) -> String {
     )
 }
 
+/// The items of a JSON array; none for another value.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
 /// Replaces times in milliseconds by readable ones.
-fn format_times(rows: &mut [Value], fields: &[&str]) {
+pub(crate) fn format_times(rows: &mut [Value], fields: &[&str]) {
     for row in rows {
         for field in fields {
             row[*field] = json!(time(row[*field].as_u64()));
@@ -167,6 +173,8 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> Done {
         }
         Account::Suspend { address } => suspend(api, &address, true).await?,
         Account::Resume { address } => suspend(api, &address, false).await?,
+        Account::Secure { address } => break_ins::secure(api, &address).await?,
+        Account::Release { address } => break_ins::release(api, &address).await?,
         Account::Set { address, name } => {
             api.json(Method::PATCH, &account_path(&address), Some(json!({ "display_name": name }))).await?;
             say!("name of {address} set");
@@ -257,15 +265,28 @@ pub(crate) async fn password(api: &AdminApi, action: Password) -> Done {
             api.json(Method::PUT, &format!("{}/password", account_path(&address)), Some(new)).await?;
             say!("password of {address} removed");
         }
-        Password::AppAdd { address, label } => {
+        Password::AppAdd { address, label, protocol, expires_in_days } => {
             let path = format!("{}/app-passwords", account_path(&address));
-            let made = api.json(Method::POST, &path, Some(json!({ "label": label }))).await?;
+            // Nodes of earlier releases refuse the other fields.
+            let new = match protocol.is_empty() && expires_in_days.is_none() {
+                true => json!({ "label": label }),
+                false => json!({ "label": label, "protocols": protocol, "expires_in_days": expires_in_days }),
+            };
+            let made = api.json(Method::POST, &path, Some(new)).await?;
             say!("app password {} of {address}, shown only once: {}", text(&made["id"]), text(&made["password"]));
         }
         Password::AppList { address } => {
             let mut rows = api.rows(&format!("{}/app-passwords", account_path(&address))).await?;
-            format_times(&mut rows, &["created_unix_millis"]);
-            print_table(&[("number", "id"), ("label", "label"), ("created", "created_unix_millis")], &rows);
+            format_times(&mut rows, &["created_unix_millis", "expires_unix_millis", "last_used_unix_millis"]);
+            let columns = [
+                ("number", "id"),
+                ("label", "label"),
+                ("created", "created_unix_millis"),
+                ("only for", "protocols"),
+                ("expires", "expires_unix_millis"),
+                ("last used", "last_used_unix_millis"),
+            ];
+            print_table(&columns, &rows);
         }
         Password::AppRemove { address, id } => {
             api.json(Method::DELETE, &format!("{}/app-passwords/{id}", account_path(&address)), None).await?;

@@ -72,6 +72,9 @@ pub(crate) struct Config {
     /// Checks of incoming mail.
     #[serde(default)]
     pub(crate) inspection: crate::inspection::Inspection,
+    /// External filters for viruses and spam, in the order in which milters are called.
+    #[serde(default)]
+    pub(crate) filter: Vec<securanet_inspection::filter::FilterSettings>,
     /// The log.
     #[serde(default)]
     pub(crate) log: Log,
@@ -420,6 +423,9 @@ impl Config {
         }
         self.enrolment.iter_mut().for_each(|enrolment| enrolment.resolve_paths(folder));
         self.admin.token_file = self.admin.token_file.take().map(|file| folder.join(file));
+        for file in self.filter.iter_mut().filter_map(|filter| filter.password_file.as_mut()) {
+            *file = folder.join(&file);
+        }
         for certificate in &mut self.certificate {
             certificate.certificate_file = folder.join(&certificate.certificate_file);
             certificate.key_file = folder.join(&certificate.key_file);

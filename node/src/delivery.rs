@@ -15,7 +15,7 @@ use securanet_delivery::{
     tls_report::{Tally, TlsReportSettings, TlsReporter},
     worker::{Worker, WorkerSettings},
 };
-use securanet_gateway::{client::StoreClient, connection::Shutdown, model::DomainName};
+use securanet_gateway::{client::StoreClient, connection::Shutdown, model::DomainName, protection::Protection};
 use serde::Deserialize;
 
 use crate::{cluster::homes::Homes, own_addresses};
@@ -164,6 +164,11 @@ pub(crate) struct OutboundDelivery {
 }
 
 impl OutboundDelivery {
+    /// Adds the protection of the gateway, and the origin of its HTTPS listener for links.
+    pub(crate) fn with(self, protection: Arc<Protection>, web_origin: Option<String>) -> Self {
+        Self { worker: self.worker.with_protection(protection).with_web_origin(web_origin), ..self }
+    }
+
     /// Runs until the node drains.
     pub(crate) async fn run(self, shutdown: Shutdown) {
         let report = async {

@@ -1,5 +1,7 @@
 //! The listeners of a node as clients reach them, for automatic set-up and for DNS records.
 
+use std::net::SocketAddr;
+
 use securanet_gateway::model::DomainName;
 use securanet_web::setup::{Endpoint, Endpoints};
 
@@ -31,8 +33,10 @@ pub(crate) fn offered(config: &Config, protocol: ListenerProtocol) -> Vec<&Liste
 }
 
 /// The first of them for each protocol.
-pub(crate) fn for_setup(config: &Config, port_of: impl Fn(&Listener) -> u16) -> Endpoints {
-    let first = |protocol| offered(config, protocol).first().map(|listener| endpoint(config, listener, &port_of));
+pub(crate) fn for_setup(config: &Config, bound: &[(String, SocketAddr)]) -> Endpoints {
+    let port_of =
+        |listener: &Listener| bound.iter().find(|(name, _)| *name == listener.name).map_or(0, |(_, at)| at.port());
+    let first = |protocol| offered(config, protocol).first().map(|listener| endpoint(config, listener, port_of));
     Endpoints {
         imap: first(ListenerProtocol::Imap),
         pop3: first(ListenerProtocol::Pop3),

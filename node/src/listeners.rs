@@ -11,6 +11,7 @@ use securanet_gateway::{
     contacts::{AddressBooks, collect::Collector},
     listener::{self, ConnectionLimit, Listener, ListenerSettings},
     login::{Authenticator, LoginSettings},
+    model::protection::Service as Login,
     source::Sources,
     tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
 };
@@ -18,12 +19,13 @@ use securanet_imap::{Imap, ImapSettings};
 use securanet_ldap::server::LdapServer;
 use securanet_pop3::Pop3;
 use securanet_smtp::{Service, Smtp, SmtpSettings};
-use securanet_web::{Web, setup::ClientSetup};
+use securanet_web::{Web, setup::ClientSetup, unsubscribe::Unsubscribe};
 use tokio::task::JoinSet;
 
 use crate::{
     config::{self, BareNewline, Config, ListenerProtocol, Tls},
-    endpoints, inspection,
+    endpoints,
+    inspection::Defence,
     local_submission::LocalSubmission,
     open_files,
 };
@@ -32,19 +34,23 @@ use crate::{
 pub(crate) fn open(
     config: &Config,
     (books, sources): (&Arc<AddressBooks>, &Sources),
+    defence: &Defence,
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Vec<(String, SocketAddr)>> {
     let client = books.store();
     let authenticator = Authenticator::with_sources(client.clone(), LoginSettings::default(), Some(sources.clone()))?;
-    let inspector = inspection::inspector(config)?;
+    let logins = |service| authenticator.protected(defence.protection.clone(), service);
     let smtp = |service| {
         let smtp = Smtp::new(client.clone(), smtp_settings(config, service));
-        Arc::new(smtp.with_sources(sources.clone()).with_inspector(inspector.clone()))
+        Arc::new(defence.protect(smtp.with_sources(sources.clone())))
     };
     let (mx, lmtp) = (smtp(Service::Exchange), smtp(Service::Lmtp));
-    let submission =
-        Smtp::submission(client.clone(), authenticator.clone(), smtp_settings(config, Service::Submission));
+    let submission = defence.protect(Smtp::submission(
+        client.clone(),
+        logins(Login::Smtp),
+        smtp_settings(config, Service::Submission),
+    ));
     let submission =
         Arc::new(submission.with_sources(sources.clone()).with_collector(collector(books, shutdown, tasks)));
     if let Some(path) = &config.sendmail_socket {
@@ -52,12 +58,15 @@ pub(crate) fn open(
         let local = LocalSubmission { smtp: submission.clone(), client, hostname, shutdown };
         tasks.spawn(local.serve(path.clone()));
     }
-    let imap = Arc::new(Imap::new(client.clone(), authenticator.clone(), imap_settings(config)));
-    let pop3 = Pop3::new(client.clone(), authenticator.clone());
+    let imap = Arc::new(Imap::new(client.clone(), logins(Login::Imap), imap_settings(config)));
+    let pop3 = Pop3::new(client.clone(), logins(Login::Pop3));
     let advertised = Arc::new(OnceLock::new());
     let setup = ClientSetup::new(client.clone(), advertised.clone());
-    let web = Arc::new(Web::new(authenticator.clone(), vec![Arc::new(Dav::new(books.clone())), Arc::new(setup)]));
-    let ldap = Arc::new(LdapServer::new(books.clone(), authenticator));
+    let web = Arc::new(Web::new(
+        logins(Login::Carddav),
+        vec![Arc::new(Dav::new(books.clone())), Arc::new(setup), Arc::new(Unsubscribe(client.clone()))],
+    ));
+    let ldap = Arc::new(LdapServer::new(books.clone(), logins(Login::Ldap)));
     let limit = ConnectionLimit::new(open_files::connections_max());
     let (mut bound, mut certificates) = (Vec::new(), Vec::new());
     for listener in &config.listener {
@@ -72,14 +81,13 @@ pub(crate) fn open(
         };
         let tls = tls_of(config, listener)?;
         certificates.extend(tls.clone());
-        let open = Listener::bind(listener_settings(listener), tls, protocol, shutdown.clone())?.within(&limit);
+        let open = Listener::bind(listener_settings(listener), tls, protocol, shutdown.clone())?
+            .within(&limit)
+            .with_bans(defence.protection.clone());
         bound.push((listener.name.clone(), open.local_address()));
         tasks.spawn(open.serve());
     }
-    let port_of = |listener: &config::Listener| {
-        bound.iter().find(|(name, _)| *name == listener.name).map_or(0, |(_, address): &(_, SocketAddr)| address.port())
-    };
-    advertised.get_or_init(|| endpoints::for_setup(config, port_of));
+    advertised.get_or_init(|| endpoints::for_setup(config, &bound));
     tasks.spawn(tls::watch(certificates, shutdown.clone()));
     Ok(bound)
 }

@@ -4,6 +4,7 @@ mod addresses;
 mod api;
 mod backend;
 mod blob_maintenance;
+mod break_ins;
 mod check;
 mod cli;
 mod cluster;
@@ -17,6 +18,7 @@ mod demo;
 mod digest;
 mod disk;
 mod dkim;
+mod dmarc_report;
 mod domain_check;
 mod domain_records;
 mod endpoints;
@@ -25,6 +27,7 @@ mod environment;
 mod folder_names;
 mod forward;
 mod gateway_node;
+mod gateway_problems;
 mod init;
 mod inspection;
 mod listeners;
@@ -42,6 +45,7 @@ mod owner;
 mod permissions;
 mod preflight;
 mod probes;
+mod quarantine;
 mod queue;
 mod readiness;
 mod recover;
@@ -138,27 +142,11 @@ fn end_quietly_on_a_closed_pipe(otherwise: Hook) -> Hook {
 }
 
 async fn dispatch(command: Command) -> anyhow::Result<()> {
+    let api = |target: &cli::Target| AdminApi::of_node(&target.config);
     match command {
-        Command::Run(cli::Run { target, sink }) => {
-            let mut config = Config::load(&target.config)?;
-            owner::become_owner(&config)?;
-            run::check(&config).with_context(|| target.config.display().to_string())?;
-            if let Some(sink) = sink {
-                config.delivery.send_all_to(sink);
-            }
-            config.sendmail_socket = local_submission::socket_of(&target.config);
-            run::run(config).await
-        }
+        Command::Run(arguments) => run_node(arguments).await,
         Command::Init(init) => init::init(&init),
-        Command::CheckConfig(target) => {
-            let config = Config::load(&target.config)?;
-            run::check(&config).with_context(|| target.config.display().to_string())?;
-            println!("{}: configuration is valid; {} listeners", target.config.display(), config.listener.len());
-            for Override { variable, key, value } in &config.overrides {
-                println!("from the environment ({variable}): {key} = {value:?}");
-            }
-            Ok(())
-        }
+        Command::CheckConfig(target) => check_config(&target.config),
         Command::Demo(demo) => demo::demo(&demo).await,
         Command::CreateCluster(target) => {
             owner::become_owner(&Config::load(&target.config)?)?;
@@ -168,49 +156,46 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
             owner::become_owner(&Config::load(&target.config)?)?;
             cluster::join::join(&target.config, &token).await
         }
-        Command::Node { action, target } => nodes::node(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Enrolment { action, target } => {
-            enrolment::command::run(&AdminApi::of_node(&target.config)?, action).await
-        }
-        Command::Preflight { level, target } => preflight::preflight(&AdminApi::of_node(&target.config)?, level).await,
+        Command::Node { action, target } => nodes::node(&api(&target)?, action).await,
+        Command::Enrolment { action, target } => enrolment::command::run(&api(&target)?, action).await,
+        Command::Preflight { level, target } => preflight::preflight(&api(&target)?, level).await,
         Command::Domain { action: cli::Domain::Dns { name }, target } => {
             domain_records::print(&target.config, &name).await
         }
         Command::Domain { action: cli::Domain::Check { name, address }, target } => {
             domain_check::run(&target.config, &name, address).await
         }
-        Command::Contact { action, target } => contact::run(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Domain { action, target } => commands::domain(&AdminApi::of_node(&target.config)?, action).await,
-        Command::TlsReport { action, target } => {
-            tls_report::tls_report(&AdminApi::of_node(&target.config)?, action).await
-        }
-        Command::Dkim { action, target } => dkim::dkim(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Account { action, target } => commands::account(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Alias { action, target } => commands::alias(&AdminApi::of_node(&target.config)?, action).await,
+        Command::Contact { action, target } => contact::run(&api(&target)?, action).await,
+        Command::Domain { action, target } => commands::domain(&api(&target)?, action).await,
+        Command::TlsReport { action, target } => tls_report::tls_report(&api(&target)?, action).await,
+        Command::Dkim { action, target } => dkim::dkim(&api(&target)?, action).await,
+        Command::Account { action, target } => commands::account(&api(&target)?, action).await,
+        Command::Alias { action, target } => commands::alias(&api(&target)?, action).await,
         Command::List { action, target } | Command::Group { action: cli::Group::Lists(action), target } => {
-            commands::list(&AdminApi::of_node(&target.config)?, action).await
+            commands::list(&api(&target)?, action).await
         }
         Command::Group { action: cli::Group::Recover(arguments), target } => {
             recover::recover(&target.config, &arguments).await
         }
-        Command::Forward { action, target } => forward::forward(&AdminApi::of_node(&target.config)?, action).await,
-        Command::SendAs { action, target } => sending::send_as(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Relay { action, target } => sending::relay(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Source { action, target } => source::command::run(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Password { action, target } => commands::password(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Mailbox { action, target } => commands::mailbox(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Policy { action, target } => commands::policy(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Held { action, target } => commands::held(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Queue { action, target } => queue::queue(&AdminApi::of_node(&target.config)?, action).await,
-        Command::Trace { message_id, to, json, target } => {
-            let api = AdminApi::of_node(&target.config)?;
-            match to {
-                None => queue::trace(&api, &message_id, json).await,
-                Some(to) => queue::trace_to(&api, &message_id, &to, json).await,
-            }
+        Command::Forward { action, target } => forward::forward(&api(&target)?, action).await,
+        Command::SendAs { action, target } => sending::send_as(&api(&target)?, action).await,
+        Command::Relay { action, target } => sending::relay(&api(&target)?, action).await,
+        Command::Source { action, target } => source::command::run(&api(&target)?, action).await,
+        Command::Password { action, target } => commands::password(&api(&target)?, action).await,
+        Command::Mailbox { action, target } => commands::mailbox(&api(&target)?, action).await,
+        Command::Policy { action, target } => commands::policy(&api(&target)?, action).await,
+        Command::Held { action, target } => commands::held(&api(&target)?, action).await,
+        Command::Quarantine { action, target } => quarantine::run(&api(&target)?, action).await,
+        Command::Ban { action, target } => break_ins::ban(&api(&target)?, action).await,
+        Command::DmarcReport { address, mailbox, days, target } => {
+            dmarc_report::run(api(&target)?, (&address, &mailbox), days).await
         }
-        Command::Status { all, json, target } => status::status(&AdminApi::of_node(&target.config)?, all, json).await,
-        Command::Scrub(target) => commands::scrub(&AdminApi::of_node(&target.config)?).await,
+        Command::Queue { action, target } => queue::queue(&api(&target)?, action).await,
+        Command::Trace { message_id, to, json, target } => {
+            queue::trace(&api(&target)?, &message_id, to.as_deref(), json).await
+        }
+        Command::Status { all, json, target } => status::status(&api(&target)?, all, json).await,
+        Command::Scrub(target) => commands::scrub(&api(&target)?).await,
         Command::Digest { json, target } => digest::digest(&target.config, json),
         Command::Import(import) => transfer::import(import).await,
         Command::Export(export) => transfer::export(export).await,
@@ -221,4 +206,25 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
         }
         Command::ManPages(arguments) => shipped::man_pages(&arguments.directory),
     }
+}
+
+async fn run_node(cli::Run { target, sink }: cli::Run) -> anyhow::Result<()> {
+    let mut config = Config::load(&target.config)?;
+    owner::become_owner(&config)?;
+    run::check(&config).with_context(|| target.config.display().to_string())?;
+    if let Some(sink) = sink {
+        config.delivery.send_all_to(sink);
+    }
+    config.sendmail_socket = local_submission::socket_of(&target.config);
+    run::run(config).await
+}
+
+fn check_config(file: &std::path::Path) -> anyhow::Result<()> {
+    let config = Config::load(file)?;
+    run::check(&config).with_context(|| file.display().to_string())?;
+    println!("{}: configuration is valid; {} listeners", file.display(), config.listener.len());
+    for Override { variable, key, value } in &config.overrides {
+        println!("from the environment ({variable}): {key} = {value:?}");
+    }
+    Ok(())
 }

@@ -6,9 +6,10 @@ use securanet_gateway::visible::visible;
 use serde_json::{Value, json};
 
 use crate::{
-    api::{AdminApi, escape},
+    api::{AdminApi, Refusal, escape},
     cli::{Queue, QueueFilter, QueueSelection},
     commands::{print_table, text, time},
+    quarantine,
 };
 
 type Done = anyhow::Result<()>;
@@ -28,12 +29,31 @@ pub(crate) async fn queue(api: &AdminApi, action: Queue) -> Done {
 }
 
 /// `securanet trace`
-pub(crate) async fn trace(api: &AdminApi, message_id: &str, json: bool) -> Done {
-    show(&api.rows(&format!("/v1/trace?message_id={}", escape(message_id))).await?, json)
+pub(crate) async fn trace(api: &AdminApi, message_id: &str, to: Option<&str>, json: bool) -> Done {
+    // Nodes of earlier releases have no such records.
+    let mut records = api.rows(&format!("/v1/screenings?message_id={}", escape(message_id))).await.unwrap_or_default();
+    if !json {
+        records.iter().for_each(quarantine::show_record);
+    }
+    if let Some(to) = to {
+        return trace_to(api, message_id, to, json).await;
+    }
+    let mut items = match api.rows(&format!("/v1/trace?message_id={}", escape(message_id))).await {
+        Err(error) if !records.is_empty() && error.downcast_ref::<Refusal>().is_some_and(|why| why.status == 404) => {
+            Vec::new()
+        }
+        items => items?,
+    };
+    if json {
+        // Programs that read queue items expect this field.
+        records.iter_mut().for_each(|record| record["recipients"] = json!([]));
+        items.extend(records);
+    }
+    show(&items, json)
 }
 
 /// `securanet trace --to`
-pub(crate) async fn trace_to(api: &AdminApi, message_id: &str, to: &str, json: bool) -> Done {
+async fn trace_to(api: &AdminApi, message_id: &str, to: &str, json: bool) -> Done {
     let answer = api.get(&format!("/v1/deliveries?message_id={}&to={}", escape(message_id), escape(to))).await?;
     if json {
         println!("{}", serde_json::to_string_pretty(&answer)?);
@@ -214,6 +234,9 @@ fn show_recipient(recipient: &Value) {
         println!("    no attempts yet");
     } else {
         println!("{table}");
+    }
+    if let Some(explanation) = attempts.iter().rev().find_map(|attempt| attempt["explanation"].as_str()) {
+        println!("    cause: {}", visible(explanation));
     }
 }
 

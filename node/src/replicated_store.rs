@@ -19,13 +19,14 @@ use securanet_gateway::{
     model::{
         Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
-        content::{Ingested, Sealed},
+        content::{HeaderChange, Ingested, Sealed},
         delivery::{DeliverTo, FanOut, QueueCommand},
         directory::{DirectoryCommand, DirectoryReply},
         level::Levels,
         limits::{COMMIT_TIMEOUT_MILLIS, PAGE_SIZE_BYTES_MAX},
         outbound::{OutboundAnswer, OutboundCommand, OutboundQuery},
         request::Topic,
+        screening::ScreeningCommand,
     },
     origin::Origin,
     store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
@@ -155,8 +156,14 @@ fn seal_command(command: &mut Command) -> Result<(), StoreError> {
         Command::Deliver(deliver) => seal_prefixes(&mut deliver.to),
         Command::Queue(QueueCommand::FanOut(fan_out)) => seal_fan_out(fan_out),
         Command::Outbound(
-            OutboundCommand::Accept(acceptance) | OutboundCommand::Report { message: Some(acceptance), .. },
+            OutboundCommand::Accept(acceptance)
+            | OutboundCommand::AcceptWithFields(acceptance, _)
+            | OutboundCommand::Report { message: Some(acceptance), .. },
         ) => acceptance.fan_out.iter_mut().try_for_each(seal_fan_out),
+        Command::Screening(ScreeningCommand::Quarantine(message)) => {
+            message.1.acceptances.iter_mut().flat_map(|acceptance| &mut acceptance.fan_out).try_for_each(seal_fan_out)
+        }
+        Command::Screening(ScreeningCommand::Announce(.., Some(notice))) => seal_fan_out(notice),
         _ => Ok(()),
     }
 }
@@ -296,12 +303,16 @@ impl ContentSink for Sink {
     }
 
     fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
+        self.finish_with(Vec::new())
+    }
+
+    fn finish_with(self: Box<Self>, changes: Vec<HeaderChange>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
         Box::pin(async move {
             let spool = self.spool;
             if spool.may_block() {
-                blocking(move || spool.finish(clock::now())).await
+                blocking(move || spool.finish_with(clock::now(), &changes)).await
             } else {
-                spool.finish(clock::now()).map_err(store_error)
+                spool.finish_with(clock::now(), &changes).map_err(store_error)
             }
         })
     }

@@ -22,8 +22,10 @@ use crate::{
     backend::Backend,
     cluster::join::Files,
     config::Config,
-    enrolment,
+    endpoints, enrolment,
     environment::Override,
+    gateway_problems::WithGateway,
+    inspection::Defence,
     listeners, permissions, probes,
     replace::{Readers, replace},
     report, self_signed,
@@ -94,15 +96,19 @@ async fn start(
     let books = AddressBooks::new(client.clone());
     backend.list_local_accounts(&books, &shutdown, &mut tasks);
     let sources = source::start::sources(&config, &books, &shutdown, &mut tasks);
+    backend.maintain_quarantine(&shutdown, &mut tasks);
+    let mut node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     if config.is_gateway() {
-        bound.extend(listeners::open(&config, (&books, &sources), &shutdown, &mut tasks)?);
+        let defence = Defence::start(&config, &client, &shutdown, &mut tasks)?;
+        bound.extend(listeners::open(&config, (&books, &sources), &defence, &shutdown, &mut tasks)?);
         if config.delivery.enabled {
+            let web_origin = endpoints::for_setup(&config, &bound).https.map(|https| https.url(""));
             let outbound = config.delivery.worker(&config.hostname, client.clone(), backend.homes())?;
-            tasks.spawn(outbound.run(shutdown.clone()));
+            tasks.spawn(outbound.with(defence.protection.clone(), web_origin).run(shutdown.clone()));
         }
+        node = Arc::new(WithGateway::new(node, defence, &config, client.clone()));
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
-    let node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     let admin = admin(&config, (books, sources), node.clone(), &shutdown, &mut tasks).await?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();

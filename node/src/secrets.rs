@@ -3,7 +3,7 @@
 //! Only the passwords of smarthosts are secrets with a key for their value. For the admin token and private keys, the file has
 //! only paths.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use securanet_delivery::route::{LoginSettings, RouterSettings};
 
@@ -28,16 +28,19 @@ fn read_password(login: &mut LoginSettings) -> Result<(), (String, &'static str)
     if !login.password.is_empty() {
         return Err(("there is a password too".to_owned(), "remove one of them"));
     }
-    let text = fs::read_to_string(file)
-        .map_err(|error| (format!("{}: {error}", file.display()), "give a file that the node's user can read"))?;
-    // Editors and `echo` add a line end.
-    let line = text.strip_suffix('\n').unwrap_or(&text);
-    let password = line.strip_suffix('\r').unwrap_or(line);
+    let password = line_of(file).map_err(|cause| (cause, "give a file that the node's user can read"))?;
     if password.is_empty() {
         return Err((format!("{} is empty", file.display()), "write the password at the smarthost into it"));
     }
-    password.clone_into(&mut login.password);
+    login.password = password;
     Ok(())
+}
+
+/// The text of a file without its last line end, which editors and `echo` add.
+pub(crate) fn line_of(file: &Path) -> Result<String, String> {
+    let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let line = text.strip_suffix('\n').unwrap_or(&text);
+    Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
 }
 
 #[cfg(test)]

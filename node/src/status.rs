@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     api::AdminApi,
-    commands::{table, text},
+    commands::{items as rows, table, text},
     overview::numbers,
 };
 
@@ -64,10 +64,6 @@ pub(crate) async fn status(api: &AdminApi, all: bool, as_json: bool) -> anyhow::
         println!("{}", screen(&status, all, clock::now().get()));
     }
     Ok(())
-}
-
-fn rows(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn screen(status: &Value, all: bool, now_millis: u64) -> String {

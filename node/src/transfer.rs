@@ -3,7 +3,7 @@
 //! Both can be interrupted and repeated. An import compares the source with what the account holds and adds only what is
 //! missing. An export skips messages that are in the Maildir already.
 
-mod account;
+pub(crate) mod account;
 mod books;
 mod content;
 mod export;

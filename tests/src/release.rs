@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{dialogue::Dialogue, server::Server};
 
 /// The commit of the previous release, from which tests upgrade clusters; `.ci/release` builds it.
-const PREVIOUS: &str = "36e5892";
+const PREVIOUS: &str = "88f77b8";
 
 /// The binary of the previous release, or the one in `SECURANET_PREVIOUS_BINARY`.
 ///

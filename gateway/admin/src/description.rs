@@ -10,8 +10,9 @@ use utoipa::{
 };
 
 use crate::{
-    accounts, aliases, contacts, deliveries, dkim, domains, enrolment, explain, forwardings, grants, held, lists,
-    mailboxes, messages, node, nodes, passwords, policies, probes, queue, relays, scrub, sources, tls_reports,
+    accounts, aliases, bans, compromise, contacts, deliveries, dkim, domains, enrolment, explain, forwardings, grants,
+    held, lists, mailboxes, messages, node, nodes, passwords, policies, probes, quarantine, queue, relays, scrub,
+    sources, tls_reports,
 };
 
 #[derive(OpenApi)]
@@ -101,6 +102,16 @@ use crate::{
         held::list,
         held::release,
         held::discard,
+        quarantine::records,
+        quarantine::list,
+        quarantine::show,
+        quarantine::release,
+        quarantine::remove,
+        bans::list,
+        bans::add,
+        bans::remove,
+        compromise::secure,
+        compromise::release,
         queue::list,
         queue::show,
         queue::operate,

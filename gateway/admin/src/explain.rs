@@ -51,7 +51,7 @@ enum PolicyParty {
 /// The first part of the key determines the party.
 fn party(key: &str) -> PolicyParty {
     match key.split('.').next() {
-        Some("smtp" | "source") => PolicyParty::Recipient,
+        Some("filter" | "smtp" | "source") => PolicyParty::Recipient,
         Some("queue") => PolicyParty::SenderOrCluster,
         _ => PolicyParty::Sender,
     }

@@ -17,6 +17,8 @@
 
 mod accounts;
 mod aliases;
+mod bans;
+mod compromise;
 mod contacts;
 mod coverage;
 mod deliveries;
@@ -43,6 +45,8 @@ mod nodes;
 mod passwords;
 mod policies;
 mod probes;
+mod provider_replies;
+mod quarantine;
 mod queue;
 mod relays;
 mod reroute;
@@ -145,6 +149,7 @@ pub fn router_with_books(
     let v1 = domain_routes()
         .merge(account_routes())
         .merge(contact_routes())
+        .merge(protection_routes())
         .route("/held", get(held::list))
         .route("/held/{id}", delete(held::discard))
         .route("/held/{id}/release", post(held::release))
@@ -212,6 +217,18 @@ fn source_routes() -> Router<Api> {
             get(sources::publication::preview).put(sources::publication::start).delete(sources::publication::stop),
         )
         .route("/accounts/{address}/link", put(sources::links::set).delete(sources::links::remove))
+}
+
+fn protection_routes() -> Router<Api> {
+    Router::new()
+        .route("/screenings", get(quarantine::records))
+        .route("/quarantine", get(quarantine::list))
+        .route("/quarantine/{id}", get(quarantine::show).delete(quarantine::remove))
+        .route("/quarantine/{id}/release", post(quarantine::release))
+        .route("/bans", get(bans::list).post(bans::add))
+        .route("/bans/{network}", delete(bans::remove))
+        .route("/accounts/{address}/secure", post(compromise::secure))
+        .route("/accounts/{address}/release", post(compromise::release))
 }
 
 fn contact_routes() -> Router<Api> {

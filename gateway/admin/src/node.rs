@@ -8,7 +8,7 @@ use securanet_gateway::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Problem, sources};
+use crate::{Api, ApiError, Problem, compromise, sources};
 
 /// Interface to the node that serves the API.
 pub trait Node: Send + Sync + 'static {
@@ -206,9 +206,10 @@ pub struct Finding {
 pub(crate) async fn status(State(api): State<Api>) -> Result<Json<NodeStatus>, ApiError> {
     let of_sources =
         async { if api.sources.is_some() { sources::problems::all(&api.client).await } else { Vec::new() } };
-    let (status, of_sources) = tokio::join!(api.node.status(), of_sources);
+    let (status, of_sources, of_accounts) =
+        tokio::join!(api.node.status(), of_sources, compromise::problems(&api.client));
     let mut status = status.map_err(ApiError::internal)?;
-    status.problems.extend(of_sources);
+    status.problems.extend(of_sources.into_iter().chain(of_accounts));
     Ok(Json(status))
 }
 

@@ -1,7 +1,10 @@
 //! Passwords and app passwords: received in clear text, stored as verifiers. No response repeats a received password.
 
+use std::collections::BTreeSet;
+
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
+    clock,
     login::password,
     model::{
         AppPasswordId, DomainName,
@@ -9,6 +12,7 @@ use securanet_gateway::{
             AppPassword, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply, Verifiers,
         },
         policy::Scope,
+        protection::{AppPasswordRule, ProtectionCommand, Restrictions},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -42,6 +46,26 @@ pub(crate) struct NewPassword {
 pub(crate) struct NewAppPassword {
     /// Label chosen by the owner.
     label: String,
+    /// Protocols that it is for: `imap`, `pop3`, `smtp`, `carddav`, `ldap`; empty: all.
+    #[serde(default)]
+    protocols: Vec<String>,
+    /// Days until it expires, at most 3,650; null: never.
+    expires_in_days: Option<u32>,
+}
+
+impl NewAppPassword {
+    fn rule(&self) -> Result<AppPasswordRule, ApiError> {
+        let services = self.protocols.iter().map(|name| name.parse()).collect::<Result<BTreeSet<_>, _>>();
+        if self.expires_in_days.is_some_and(|days| !(1..=3650).contains(&days)) {
+            return Err(ApiError::unprocessable("an app password expires in 1 to 3650 days"));
+        }
+        let expires = self.expires_in_days.map(|days| clock::now().plus_millis(u64::from(days) * 86_400_000));
+        Ok(AppPasswordRule {
+            services: Vec::from_iter(services.map_err(ApiError::unprocessable)?),
+            expires,
+            last_used: None,
+        })
+    }
 }
 
 /// A new app password, which is shown only once. No `Debug`.
@@ -62,11 +86,25 @@ pub(crate) struct AppPasswordView {
     label: String,
     /// Creation time, in milliseconds since 1970.
     created_unix_millis: u64,
+    /// Protocols that it is for; empty: all.
+    protocols: Vec<String>,
+    /// When it expires, in milliseconds since 1970.
+    expires_unix_millis: Option<u64>,
+    /// When it was last used, to an hour, in milliseconds since 1970.
+    last_used_unix_millis: Option<u64>,
 }
 
-impl From<AppPassword> for AppPasswordView {
-    fn from(password: AppPassword) -> Self {
-        Self { id: password.id.get(), label: password.label, created_unix_millis: password.created.get() }
+impl AppPasswordView {
+    fn new(password: AppPassword, restrictions: &Restrictions) -> Self {
+        let rule = restrictions.app_password(password.id);
+        Self {
+            id: password.id.get(),
+            label: password.label,
+            created_unix_millis: password.created.get(),
+            protocols: rule.services.iter().map(ToString::to_string).collect(),
+            expires_unix_millis: rule.expires.map(|time| time.get()),
+            last_used_unix_millis: rule.last_used.map(|time| time.get()),
+        }
     }
 }
 
@@ -118,7 +156,8 @@ pub(crate) async fn list_app(
     match api.client.query_directory(DirectoryQuery::Credentials(account.address.to_string())).await? {
         DirectoryAnswer::Credentials(found) => {
             let passwords = found.map(|found| found.app_passwords).unwrap_or_default();
-            Ok(Json(passwords.into_iter().map(AppPasswordView::from).collect()))
+            let restrictions = api.client.restrictions(&account).await?;
+            Ok(Json(passwords.into_iter().map(|password| AppPasswordView::new(password, &restrictions)).collect()))
         }
         _ => Err(ApiError::unexpected_reply("credentials")),
     }
@@ -134,10 +173,16 @@ pub(crate) async fn add_app(
     input::Json(new): input::Json<NewAppPassword>,
 ) -> Result<(StatusCode, Json<MadeAppPassword>), ApiError> {
     let account = find(&api, &address).await?;
+    let rule = new.rule()?;
     for _ in 0..DRAWS_MAX {
         let made = tokio::task::spawn_blocking(password::make_app_password).await.map_err(ApiError::internal)??;
         let (label, verifiers) = (new.label.clone(), made.verifiers);
-        match api.client.directory(DirectoryCommand::AddAppPassword { account: account.id, label, verifiers }).await? {
+        // Without restrictions, stores of the previous release can add it too.
+        let command = match rule == AppPasswordRule::default() {
+            true => DirectoryCommand::AddAppPassword { account: account.id, label, verifiers },
+            false => ProtectionCommand::AddAppPassword(account.id, label, verifiers, rule.clone()).into(),
+        };
+        match api.client.directory(command).await? {
             DirectoryReply::AppPassword(id) => {
                 let password = made.password.expose().to_owned();
                 return Ok((StatusCode::CREATED, Json(MadeAppPassword { id: id.get(), password })));

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use crate::{
     Api, ApiError, Problem, input,
     input::{PathParams, QueryParams},
-    reroute,
+    provider_replies, reroute,
 };
 
 /// Items per page.
@@ -121,6 +121,9 @@ pub(crate) struct AttemptView {
     answer: String,
     /// Whether `answer` is from the remote server.
     answer_is_remote: bool,
+    /// Cause and correction, if the reply is about the requirements of large providers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    explanation: Option<&'static str>,
 }
 
 /// A page of the queue.
@@ -236,6 +239,7 @@ impl From<Attempt> for AttemptView {
             took_millis: attempt.took_millis,
             outcome: outcome_text(&attempt),
             status: format!("{class}.{subject}.{detail}"),
+            explanation: provider_replies::explanation(&attempt),
             host: attempt.host,
             tls: attempt.tls,
             answer: attempt.answer,

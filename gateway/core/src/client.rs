@@ -101,7 +101,7 @@ impl StoreClient {
         }
     }
 
-    async fn execute_one(&self, group: GroupId, command: Command) -> Result<(Reply, u64), StoreError> {
+    pub(crate) async fn execute_one(&self, group: GroupId, command: Command) -> Result<(Reply, u64), StoreError> {
         let mut executed = self.execute(group, vec![command]).await?;
         match executed.replies.pop() {
             Some(Reply::Unknown) => Err(StoreError::Unavailable("the result of the commit is unknown".to_owned())),

@@ -163,6 +163,8 @@ pub enum Refusal {
     TooManyFromAddress,
     /// The node is shutting down.
     Draining,
+    /// The client's address is banned.
+    Banned,
 }
 
 impl Refusal {
@@ -173,6 +175,7 @@ impl Refusal {
             Self::TooManyConnections => "too_many_connections",
             Self::TooManyFromAddress => "too_many_from_address",
             Self::Draining => "draining",
+            Self::Banned => "banned",
         }
     }
 }

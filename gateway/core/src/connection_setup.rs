@@ -23,6 +23,7 @@ use crate::{
     connection::{Connection, ConnectionId, LoginNotifier, Protocol, Refusal, Shutdown, Stream},
     listener::{ConnectionLimit, ListenerSettings},
     metric,
+    protection::Protection,
     proxy::{self, Header, Source},
     tls::TlsSettings,
 };
@@ -45,6 +46,7 @@ pub(crate) struct ConnectionSetup {
     pub(crate) admission: Arc<Admission>,
     /// Shared by all listeners of the process.
     pub(crate) process: ConnectionLimit,
+    pub(crate) protection: Option<Arc<Protection>>,
 }
 
 /// The slots that a connection occupies in the limits of its listener and of the process.
@@ -99,6 +101,9 @@ impl ConnectionSetup {
 
     /// Reserves slots for a client's address. That of the process is held until the session ends.
     fn address_slots(&self, address: IpAddr) -> Result<(LoginNotifier, Option<AddressSlot>), Refusal> {
+        if self.protection.as_ref().is_some_and(|protection| protection.is_banned(address)) {
+            return Err(Refusal::Banned);
+        }
         let of_process = self.process.0.address_slot(address)?;
         Ok((LoginNotifier(Some(Arc::new(self.admission.address_slot(address)?))), Some(of_process)))
     }
@@ -187,6 +192,9 @@ impl ConnectionSetup {
                 "connections refused, connection limit of the client's address reached: \
                  for your own proxy, relay or webmail, raise the limit or add it to trusted_networks"
             ),
+            Refusal::Banned => {
+                tracing::info!(listener = settings.name, %client, "connections of banned addresses refused")
+            }
             Refusal::Draining => {}
         }
     }

@@ -25,9 +25,12 @@ pub mod login;
 pub mod message_list;
 pub mod metric;
 pub mod name;
+pub mod notice;
 pub mod origin;
 pub mod progress;
+pub mod protection;
 pub mod proxy;
+pub mod quarantine;
 pub mod remote;
 pub mod seconds;
 mod session_index;
@@ -41,6 +44,7 @@ mod stream;
 #[cfg(test)]
 mod test_shards;
 pub mod tls;
+pub mod unsubscribe;
 pub mod visible;
 
 /// The earlier name of [`local_delivery`].

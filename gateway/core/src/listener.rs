@@ -1,9 +1,9 @@
 //! Listening sockets, and everything that happens before a protocol takes over a connection.
 //!
 //! Order of events: the connection is accepted; counted against the limits of the listener and of the process; the
-//! PROXY header is read if the peer is a configured proxy; the connection is counted against the limit of the client's
-//! address (behind a proxy: the one in the header); implicit TLS is started; the protocol takes over. Each step has a
-//! timeout. The listener owns the tasks of its connections and joins them when it drains.
+//! PROXY header is read if the peer is a configured proxy; the client's address (behind a proxy: the one in the header) is
+//! checked against the bans and its limit; implicit TLS is started; the protocol takes over. Each step has a timeout.
+//! The listener owns the tasks of its connections and joins them when it drains.
 
 use std::{
     io,
@@ -26,6 +26,7 @@ use crate::{
     connection_setup::{self, ConnectionSetup},
     error::SetupError,
     metric,
+    protection::Protection,
     tls::TlsSettings,
 };
 
@@ -150,8 +151,15 @@ impl Listener {
             unauthenticated_per_address: settings.unauthenticated_per_address_max,
         });
         let process = ConnectionLimit::new(usize::MAX);
-        let connection_setup =
-            ConnectionSetup { settings: Arc::new(settings), tls, protocol, shutdown, admission, process };
+        let connection_setup = ConnectionSetup {
+            settings: Arc::new(settings),
+            tls,
+            protocol,
+            shutdown,
+            admission,
+            process,
+            protection: None,
+        };
         Ok(Self { socket, address, connection_setup: Arc::new(connection_setup) })
     }
 
@@ -160,6 +168,14 @@ impl Listener {
     pub fn within(self, process: &ConnectionLimit) -> Self {
         let connection_setup =
             ConnectionSetup { process: process.clone(), ..ConnectionSetup::clone(&self.connection_setup) };
+        Self { connection_setup: Arc::new(connection_setup), ..self }
+    }
+
+    /// Refuses banned addresses, except those in trusted networks.
+    #[must_use]
+    pub fn with_bans(self, protection: Arc<Protection>) -> Self {
+        let connection_setup =
+            ConnectionSetup { protection: Some(protection), ..ConnectionSetup::clone(&self.connection_setup) };
         Self { connection_setup: Arc::new(connection_setup), ..self }
     }
 

@@ -7,6 +7,7 @@
 //! - `hasher`: argon2id, limited to one computation per core, shared by identical requests;
 //! - `credential_cache`: caches verified credentials for ten minutes, as keyed hashes;
 //! - `throttle`: delays after failed logins;
+//! - `protected`: the limits of all gateways together, and the restrictions of accounts;
 //! - [`encoding`], `plain`, `scram`: the SASL mechanisms;
 //! - `at_source`, `linked`, `lockout`: accounts whose password is checked by Active Directory or an LDAP server;
 //! - `sessions`: open sessions, which end when their account changes.
@@ -31,7 +32,9 @@ mod lockout;
 mod login_name;
 pub mod password;
 pub(crate) mod plain;
+mod protected;
 pub(crate) mod scram;
+mod scram_verifier;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -40,7 +43,7 @@ mod throttle;
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use securanet_model::{
-    StoreError, directory,
+    StoreError, UnixMillis, directory,
     directory::{DirectoryAnswer, DirectoryQuery},
 };
 
@@ -195,13 +198,19 @@ pub struct Login {
     /// Location of its mailboxes.
     pub place: AccountLocation,
     session: Arc<sessions::Session>,
+    /// When its app password expires.
+    expires: Option<UnixMillis>,
 }
 
 impl Login {
-    /// Resolves within a second after the account's credentials changed, or it was suspended, deleted or moved. Then
-    /// the session must end. Cancel-safe.
+    /// Resolves within a second after the account's credentials changed, or it was suspended, deleted or moved, and
+    /// when its app password expires. Then the session must end. Cancel-safe.
     pub async fn ended(&self) {
-        self.session.ended().await;
+        let Some(expires) = self.expires else { return self.session.ended().await };
+        let left = Duration::from_millis(expires.millis_since(crate::clock::now()));
+        if !left.is_zero() {
+            drop(tokio::time::timeout(left, self.session.ended()).await);
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `securanet_connections_open` | gauge: protocol, listener | open connections |
 //! | `securanet_connections_total` | counter: protocol, listener | connections passed to their protocol |
-//! | `securanet_connections_refused_total` | counter: protocol, listener, reason | refused connections: `too_many_connections`, `too_many_from_address`, `draining`, `proxy_header`, `tls_handshake`, `broken` |
+//! | `securanet_connections_refused_total` | counter: protocol, listener, reason | refused connections: `too_many_connections`, `too_many_from_address`, `banned`, `draining`, `proxy_header`, `tls_handshake`, `broken` |
 //! | `securanet_accept_errors_total` | counter: listener | `accept` failed (out of file descriptors) |
 //! | `securanet_tls_handshakes_total` | counter: version | successful handshakes, `TLSv1.2` or `TLSv1.3` |
 //! | `securanet_tls_certificate_expiry_seconds` | gauge: listener, certificate (its file) | notAfter, Unix time |
@@ -16,6 +16,10 @@
 //! | `securanet_login_delay_seconds` | histogram | delay imposed on an attempt |
 //! | `securanet_logins_ended_total` | counter: reason | accounts whose open sessions were closed: `credentials`, `suspended`, `deleted`, `moved`, `policy` |
 //! | `securanet_source_logins_total` | counter: outcome | passwords of linked accounts: `accepted` or `rejected` by the source, `repeated` (known to be wrong, not sent), `withheld` (not sent, to avoid a lockout), `cached` (accepted by the cached verifier) |
+//! | `securanet_bans_total` | counter | addresses and networks that this gateway has banned |
+//! | `securanet_accounts_suspected_total` | counter: measure | accounts that seemed compromised: `notify`, `hold` or `block` |
+//! | `securanet_messages_screened_total` | counter: action, check | messages that were not simply delivered: `mark`, `junk`, `quarantine`, `defer` or `reject` |
+//! | `securanet_quarantine_bytes` | gauge | size of the quarantine, on the leader of group 1 |
 //! | `securanet_message_lists_opened_total` | counter: outcome | opened mailboxes whose cached message list was `unchanged`, was `updated` with changes, or had to be `read` |
 //! | `securanet_message_lists_bytes` | gauge | memory of the cached message lists |
 //! | `securanet_address_books_bytes` | gauge | memory of the copies of personal address books |
@@ -41,6 +45,10 @@ const LOGIN_REMEMBERED: &str = "securanet_login_remembered_total";
 const LOGIN_DELAY: &str = "securanet_login_delay_seconds";
 const LOGIN_ENDED: &str = "securanet_logins_ended_total";
 const SOURCE_LOGINS: &str = "securanet_source_logins_total";
+const BANS: &str = "securanet_bans_total";
+const SUSPECTED: &str = "securanet_accounts_suspected_total";
+const SCREENED: &str = "securanet_messages_screened_total";
+const QUARANTINE_BYTES: &str = "securanet_quarantine_bytes";
 const LISTS_OPENED: &str = "securanet_message_lists_opened_total";
 const BOOKS_BYTES: &str = "securanet_address_books_bytes";
 const LISTS_BYTES: &str = "securanet_message_lists_bytes";
@@ -57,6 +65,12 @@ pub fn describe() {
     describe_counter!(TLS_HANDSHAKES, "successful TLS handshakes");
     describe_gauge!(TLS_EXPIRY, Unit::Seconds, "notAfter of a certificate in use, as Unix time");
     describe_counter!(TLS_RELOADS, "reloads of certificates");
+    describe_counter!(BANS, "addresses and networks that this gateway has banned");
+    describe_counter!(SUSPECTED, "accounts that seemed compromised");
+    // An alert needs the series before its first increase.
+    ["notify", "hold", "block"].into_iter().for_each(|measure| counter!(SUSPECTED, "measure" => measure).increment(0));
+    describe_counter!(SCREENED, "messages that were not simply delivered");
+    describe_gauge!(QUARANTINE_BYTES, Unit::Bytes, "size of the quarantine");
     describe_counter!(LOGINS, "login attempts");
     describe_counter!(LOGIN_HASHES, "argon2id computations");
     describe_histogram!(LOGIN_HASH_SECONDS, Unit::Seconds, "one argon2id computation");
@@ -173,4 +187,20 @@ pub(crate) fn login_delayed(by: Duration) {
 
 pub(crate) fn logins_ended(reason: &'static str) {
     counter!(LOGIN_ENDED, "reason" => reason).increment(1);
+}
+
+pub(crate) fn banned() {
+    counter!(BANS).increment(1);
+}
+
+pub(crate) fn suspected(measure: &'static str) {
+    counter!(SUSPECTED, "measure" => measure).increment(1);
+}
+
+pub(crate) fn screened(action: &'static str, check: &str) {
+    counter!(SCREENED, "action" => action, "check" => check.to_owned()).increment(1);
+}
+
+pub(crate) fn quarantine_bytes(size_bytes: u64) {
+    gauge!(QUARANTINE_BYTES).set(size_bytes as f64);
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use securanet_model::{
     Answer, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
     account::AccountRef,
-    content::Ingested,
+    content::{HeaderChange, Ingested},
     level::{Level, Levels},
     request::Topic,
 };
@@ -105,6 +105,14 @@ pub trait ContentSink: Send {
 
     /// Ends the message: splits it, makes its blobs durable, and returns the data for the commands.
     fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>>;
+
+    /// Like [`Self::finish`], after changes to the header. A duplicate is recognised by the message without them.
+    fn finish_with(self: Box<Self>, changes: Vec<HeaderChange>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
+        if changes.is_empty() {
+            return self.finish();
+        }
+        Box::pin(async { Err(StoreError::Internal("this store cannot change headers".to_owned())) })
+    }
 }
 
 /// A message that is open for reading: the recipient's prefix, then the message.

@@ -72,6 +72,7 @@ impl Protocol for Echo {
         match why {
             Refusal::TooManyConnections => "too many\r\n",
             Refusal::TooManyFromAddress => "too many from you\r\n",
+            Refusal::Banned => "banned\r\n",
             Refusal::Draining => "going down\r\n",
         }
     }

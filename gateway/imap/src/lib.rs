@@ -82,6 +82,7 @@ impl Protocol for Imap {
             Refusal::TooManyFromAddress => {
                 "* BYE [UNAVAILABLE] Maximum number of connections from your address exceeded\r\n"
             }
+            Refusal::Banned => "* BYE [UNAVAILABLE] Your address is banned\r\n",
             Refusal::Draining => "* BYE [UNAVAILABLE] Server shutting down\r\n",
         }
     }

@@ -7,10 +7,13 @@ use std::sync::{
 
 use futures::FutureExt;
 use securanet_dns::{Kind, Value};
-use securanet_gateway::model::DomainName;
+use securanet_gateway::model::{DomainName, content::HeaderChange};
 use tokio::sync::Semaphore;
 
-use crate::{Resolver, Temporary, authentication::Verifier, forged::filtered, message::Collector, relay, results, spf};
+use crate::{
+    Resolver, Temporary, attachments::Attachments, authentication::Verifier, clamd, forged::filtered,
+    message::Collector, milter, relay, results, rspamd, spf,
+};
 
 /// Has the same records for all names, and counts the queries.
 struct Uniform<'a>(&'a [u8], AtomicUsize);
@@ -46,15 +49,45 @@ pub fn fuzz_message(data: &[u8]) {
     let whole = filtered(data, data.len().max(1));
     assert_eq!(filtered(data, 3), whole);
     assert_eq!(filtered(&whole, 5), whole);
-    let mut collector = Collector::new(Arc::new(Semaphore::new(1)));
+    let mut collector = Collector::new(Arc::new(Semaphore::new(1)), true);
     data.chunks(7).for_each(|piece| collector.push(piece));
     let (message, dns) = (collector.finish(), Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0)));
     drop(relay::client(&message.header));
     let (Ok(verifier), Ok(id)) = (&*VERIFIER, DomainName::parse("mx.example")) else { unreachable!("fixed input") };
     let entries = verifier.check(&message, async { None }, (&dns, &dns)).now_or_never();
-    let field = results::field(&id, entries.unwrap_or_default());
+    let field = results::field(&id, entries.unwrap_or_default().entries);
     assert!(field.contains("dkim=") && !field.contains("=pass") && field.len() < 1024, "{field}");
     assert_eq!(field.matches('\n').count(), field.matches("\r\n\t").count() + 1);
+}
+
+/// A message: the types of its attachments are the same in any pieces.
+pub fn fuzz_attachments(data: &[u8]) {
+    let [whole, pieces] = [data.len().max(1), 3].map(|size| {
+        let mut attachments = Attachments::new();
+        data.chunks(size).for_each(|piece| attachments.push(piece));
+        attachments.finish()
+    });
+    assert_eq!(whole, pieces);
+}
+
+/// A reply of each kind of filter: its text stays one line, or one header field.
+pub fn fuzz_filter_reply(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    drop(clamd::outdated(&text, jiff::Timestamp::UNIX_EPOCH));
+    let findings =
+        [clamd::parse(&text, "c"), rspamd::parse(data, "r")].into_iter().flatten().flat_map(|one| one.findings);
+    findings.for_each(|finding| assert!(!finding.result.contains(char::is_control) && finding.result.len() <= 800));
+    match milter::reply::parse(data, data.len().is_multiple_of(2)) {
+        Ok(milter::reply::Reply::Refuse(_, Some((code, _, text)))) => {
+            assert!((400..600).contains(&code) && !text.contains(char::is_control));
+        }
+        Ok(milter::reply::Reply::Change(HeaderChange::Insert(_, field) | HeaderChange::Replace(.., field))) => {
+            let mut lines = field.split_inclusive(|byte| *byte == b'\n');
+            assert!(lines.clone().all(|line| line.ends_with(b"\r\n") && !line.trim_ascii().is_empty()));
+            assert!(lines.by_ref().skip(1).all(|line| matches!(line[0], b' ' | b'\t')));
+        }
+        _ => {}
+    }
 }
 
 #[cfg(test)]
@@ -83,10 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn changed_parts_and_replies_keep_their_properties() {
+        let parts = "Content-Type: multipart/digest; boundary=b\r\n\r\n--b\r\n\r\nContent-Type: a/b; name=a.exe\r\n\
+                     Content-Transfer-Encoding: base64\r\n\r\nTVqQAAMA\r\n--b--\r\n";
+        mutate(parts, b"\r\n -=;\"\xc3", fuzz_attachments);
+        let json = r#"{"action":"reject","score":1.5,"symbols":{"A\n":{}}}"#;
+        for reply in ["stream: a FOUND", "C/1/Mon Dec 1 08:27:01 2025", json, "y550 5.7.1 a\0", "m\0\0\0\x01X\0a\n b\0"]
+        {
+            mutate(reply, b"\r\n\0 :9hi\xc3", fuzz_filter_reply);
+        }
+    }
+
+    #[test]
     fn changed_messages_get_valid_results() {
         let message = "Received: from a (b [192.0.2.1]) by c\r\nAuthentication-Results: (c) \"mx.example\"; none\r\n\
                        DKIM-Signature: v=1; a=ed25519-sha256; c=relaxed/simple; d=a.example; s=s; h=from;\r\n \
-                       bh=frcCV1k9oG9oKj3dpUqdJg1PxRT2RSN/XKdLCPjaYaY=; b=AAAA\r\nFrom: G: <a@b.a.example>;\r\n\r\n";
+                       bh=frcCV1k9oG9oKj3dpUqdJg1PxRT2RSN/XKdLCPjaYaY=; b=AAAA\r\n\
+                       ARC-Seal: i=1; a=ed25519-sha256; cv=none; d=a.example; s=s; b=AAAA\r\nARC-Authentication-Results: i=1; a\r\n\
+                       ARC-Message-Signature: i=1; a=ed25519-sha256; d=a.example; s=s; h=from; bh=AAAA; b=AAAA\r\n\
+                       From: G: <a@b.a.example>;\r\n\r\n";
         mutate(message, b"\r\n :;(\"@.\xc3", fuzz_message);
     }
 }

@@ -1,32 +1,50 @@
-//! Checks of incoming mail: SPF, DKIM and DMARC, recorded in `Authentication-Results` (RFC 8601).
+//! Checks of mail: SPF, DKIM, DMARC and ARC, recorded in `Authentication-Results` (RFC 8601); types of attachments; and
+//! external [`filter`]s.
 //!
 //! The header is collected and the body is hashed while a message arrives; DNS is queried after its end. A check that
-//! cannot be completed has the result `temperror`, never `pass` or `fail`. No result changes what happens to a message.
+//! cannot be completed has the result `temperror`, never `pass` or `fail`. Checks report findings and take no action.
 
+mod attachments;
 mod authentication;
+mod clamd;
+pub mod dmarc_report;
+pub mod filter;
+mod findings;
 mod forged;
 pub mod fuzz;
 mod message;
 pub mod metric;
+mod milter;
 mod relay;
 mod resolver;
 mod results;
+mod rspamd;
 pub mod sender;
 pub mod spf;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use mail_parser::MessageParser;
 use securanet_dns::Dns;
 use securanet_gateway::{
-    inspection::{Arrival, Inspection, Inspector, Report},
-    model::{DomainName, ReversePath},
+    clock,
+    inspection::{Arrival, Heading, Inspection, Inspector, Outsider, Report, one_line},
+    model::{
+        DomainName, ReversePath,
+        dmarc_report::{Disposition, DmarcCounts},
+        policy::filter::{AUTHSERV_ID, BLOCKED_TYPES, DMARC_REPORTS, GREYLIST},
+        screening::Action,
+    },
+    protection::Scopes,
     store::BoxFuture,
 };
 use tokio::{sync::Semaphore, time::Instant};
 
 pub use self::resolver::{Resolver, Temporary};
 use self::{
-    authentication::Verifier,
+    attachments::Attachments,
+    authentication::{Checked, Verifier},
+    dmarc_report::Tally,
     forged::ForgedResults,
     message::{Collector, Message},
     resolver::{Guarded, Limited},
@@ -41,12 +59,24 @@ const TIME_MAX: Duration = Duration::from_secs(19);
 #[derive(Clone)]
 pub struct Checks(Arc<Shared>);
 
+/// The settings of a gateway for authentication.
+#[derive(Clone, Debug)]
+pub struct Names {
+    /// The name in the results, unless the policy `filter.authserv_id` has one.
+    pub id: DomainName,
+    /// Whether the name of the cluster's oldest gateway replaces it.
+    pub is_default: bool,
+    /// Other names under which results are forged, besides those of the cluster's gateways.
+    pub others: Vec<DomainName>,
+}
+
 struct Shared {
     dns: Guarded,
     verifier: Verifier,
-    /// The authserv-id, then the other names under which results are forged.
-    names: Arc<[DomainName]>,
+    /// `None` if mail is not authenticated.
+    names: Option<Names>,
     large_headers: Arc<Semaphore>,
+    tally: Tally,
 }
 
 impl Checks {
@@ -55,53 +85,103 @@ impl Checks {
     /// # Errors
     /// The cause, if the verifier cannot be created.
     pub fn new(dns: Dns, id: DomainName, other_names: Vec<DomainName>) -> Result<Self, String> {
-        Ok(Self(Arc::new(Shared {
-            dns: Guarded::new(dns),
-            verifier: Verifier::new()?,
-            names: [id].into_iter().chain(other_names).collect(),
-            large_headers: Arc::new(Semaphore::new(message::LARGE_HEADERS_MAX)),
-        })))
+        Self::with_names(dns, Some(Names { id, is_default: false, others: other_names }))
+    }
+
+    /// Without names, mail is not authenticated, and no results are removed.
+    ///
+    /// # Errors
+    /// The cause, if the verifier cannot be created.
+    pub fn with_names(dns: Dns, names: Option<Names>) -> Result<Self, String> {
+        let large_headers = Arc::new(Semaphore::new(message::LARGE_HEADERS_MAX));
+        let (dns, verifier) = (Guarded::new(dns), Verifier::new()?);
+        Ok(Self(Arc::new(Shared { dns, verifier, names, large_headers, tally: Tally::default() })))
+    }
+}
+
+impl Names {
+    /// The authserv-id, then the other names.
+    fn all(&self, arrival: &Arrival) -> Arc<[DomainName]> {
+        let of_policy = Some(arrival.settings.value(&AUTHSERV_ID, Scopes::default())).filter(|id| !id.is_empty());
+        let first = of_policy.and_then(|id| DomainName::parse(id).ok());
+        let oldest = arrival.gateways.first().filter(|_| self.is_default);
+        first.iter().chain(oldest).chain([&self.id]).chain(&self.others).chain(&arrival.gateways).cloned().collect()
     }
 }
 
 impl Inspector for Checks {
     fn begin(&self, arrival: Arrival) -> Box<dyn Inspection> {
-        let (forged, collector) =
-            (ForgedResults::new(self.0.names.clone()), Collector::new(self.0.large_headers.clone()));
-        Box::new(Running { shared: self.0.clone(), arrival, forged, collector })
+        let names = self.0.names.as_ref().map(|names| names.all(&arrival));
+        let id = names.as_ref().map(|names| names[0].clone()).filter(|_| !arrival.is_submitted);
+        let collector = Collector::new(self.0.large_headers.clone(), id.is_some());
+        let attachments = arrival.settings.is_set(&BLOCKED_TYPES).then(Attachments::new);
+        let forged = names.map(ForgedResults::new);
+        Box::new(Running { shared: self.0.clone(), arrival, id, forged, collector, attachments })
+    }
+
+    fn heading(&self, header: &[u8]) -> Heading {
+        let Some(message) = MessageParser::new().parse_headers(header) else { return Heading::default() };
+        let author = message.from().and_then(|from| from.first()).map(|from| match (from.name(), from.address()) {
+            (Some(name), Some(address)) => format!("{address} ({name})"),
+            (name, address) => address.or(name).unwrap_or_default().to_owned(),
+        });
+        let [author, subject] = [author.as_deref(), message.subject()].map(|text| one_line(text.unwrap_or_default()));
+        Heading { message_id: message.message_id().map(one_line), author, subject }
+    }
+
+    fn count(&self, mut message: DmarcCounts, action: Action) {
+        let disposition = match action {
+            Action::Deliver | Action::Mark => Disposition::None,
+            Action::Junk | Action::Quarantine => Disposition::Quarantine,
+            Action::Reject => Disposition::Reject,
+            // It is counted when it is sent again.
+            Action::Defer => return,
+        };
+        // A stricter action has another cause than DMARC.
+        message.rows.iter_mut().for_each(|(row, _)| row.disposition = disposition.min(row.requested));
+        self.0.tally.add(message);
     }
 }
 
 struct Running {
     shared: Arc<Shared>,
     arrival: Arrival,
-    forged: ForgedResults,
+    /// The authserv-id, if the message is authenticated.
+    id: Option<DomainName>,
+    forged: Option<ForgedResults>,
     collector: Collector,
+    attachments: Option<Attachments>,
 }
 
 impl Inspection for Running {
     fn read(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         // A signature may cover a field that is removed.
         self.collector.push(bytes);
-        (!self.forged.is_in_body()).then(|| self.forged.filter(bytes))
+        self.attachments.iter_mut().for_each(|attachments| attachments.push(bytes));
+        self.forged.as_mut().filter(|forged| !forged.is_in_body()).map(|forged| forged.filter(bytes))
     }
 
     fn finish(self: Box<Self>) -> (Vec<u8>, BoxFuture<'static, Report>) {
-        let Self { shared, arrival, mut forged, collector } = *self;
-        let rest = forged.finish();
-        if forged.removed() > 0 {
-            tracing::info!(
-                mail = arrival.id,
-                fields = forged.removed(),
-                "Authentication-Results with our name removed"
-            );
+        let Self { shared, arrival, id, mut forged, collector, attachments } = *self;
+        let rest = forged.as_mut().map(ForgedResults::finish).unwrap_or_default();
+        if let Some(fields) = forged.map(|forged| forged.removed()).filter(|fields| *fields > 0) {
+            tracing::info!(mail = arrival.id, fields, "Authentication-Results with our name removed");
         }
-        (rest, Box::pin(async move { shared.report(&arrival, &collector.finish()).await }))
+        let (attachment_types, attachments_unchecked) = attachments.map(Attachments::finish).unwrap_or_default();
+        let checks = async move {
+            let message = collector.finish();
+            let report = match id {
+                Some(id) => shared.report(&arrival, &id, &message).await,
+                None => Report::default(),
+            };
+            Report { attachment_types, attachments_unchecked, header: message.header, ..report }
+        };
+        (rest, Box::pin(checks))
     }
 }
 
 impl Shared {
-    async fn report(&self, arrival: &Arrival, message: &Message) -> Report {
+    async fn report(&self, arrival: &Arrival, id: &DomainName, message: &Message) -> Report {
         let client = match arrival.is_relayed {
             true => relay::client(&message.header),
             false => Some((arrival.peer, arrival.helo.clone())),
@@ -116,15 +196,41 @@ impl Shared {
             let (address, helo) = client.as_ref()?;
             Some(check_spf(&first, *address, helo, &arrival.sender).await)
         };
-        let entries = self.verifier.check(message, spf, (&first, &second)).await;
-        entries.iter().for_each(metric::checked);
-        tracing::info!(mail = arrival.id, results = results::summary(&entries), "message authenticated");
-        Report { fields: results::field(&self.names[0], entries) }
+        let checked = self.verifier.check(message, spf, (&first, &second)).await;
+        checked.entries.iter().for_each(metric::checked);
+        tracing::info!(mail = arrival.id, results = results::summary(&checked.entries), "message authenticated");
+        // A private address is a device of the organisation, or a load balancer that hides the client.
+        let report = match client.filter(|(address, _)| relay::is_public(*address)) {
+            Some((address, _)) => self.judge(arrival, address, &checked, &second).await,
+            None => Report::default(),
+        };
+        Report { fields: results::field(id, checked.entries), ..report }
+    }
+
+    /// The report on a message from outside, without its fields.
+    async fn judge(&self, arrival: &Arrival, address: IpAddr, checked: &Checked, dns: &impl Resolver) -> Report {
+        let is_unidentified = !arrival.is_relayed
+            && arrival.settings.is_set(&GREYLIST)
+            && !checked.has_identifier()
+            && spf::confirmed_names(dns, address).await.is_ok_and(|names| names.is_empty());
+        let is_reported = arrival.settings.value(&DMARC_REPORTS, Scopes::default()) == "true";
+        Report {
+            findings: checked.findings(arrival, self.dns.is_down()),
+            outsider: Some(Outsider {
+                address,
+                author: checked.author.clone(),
+                sealer: checked.sealer.clone(),
+                is_unidentified,
+            }),
+            score: checked.score(),
+            dmarc: is_reported.then(|| checked.report_row(address, clock::now())).flatten(),
+            ..Report::default()
+        }
     }
 }
 
 /// The null sender is checked by the client's name (RFC 7208 2.4).
-async fn check_spf(dns: &impl Resolver, address: std::net::IpAddr, helo: &str, sender: &ReversePath) -> Entry {
+async fn check_spf(dns: &impl Resolver, address: IpAddr, helo: &str, sender: &ReversePath) -> Entry {
     let (local, domain, property) = match sender {
         ReversePath::Address(sender) => (sender.local(), sender.domain().as_str(), "smtp.mailfrom"),
         ReversePath::Null => ("", helo, "smtp.helo"),

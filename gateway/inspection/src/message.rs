@@ -31,12 +31,18 @@ impl Message {
     pub(crate) const fn is_signed(&self) -> bool {
         !self.body_hashes.is_empty()
     }
+
+    /// The hash of the body in a form that a signature uses.
+    pub(crate) fn body_hash(&self, form: Canonicalization) -> Vec<u8> {
+        self.body_hashes.iter().find(|(of, _)| *of == form).map(|(_, hash)| hash.clone()).unwrap_or_default()
+    }
 }
 
 /// A message that is being received.
 pub(crate) struct Collector {
     header: Vec<u8>,
     lines: usize,
+    hashes_body: bool,
     is_too_large: bool,
     /// `Some` after the header.
     hashers: Option<Vec<(Canonicalization, BodyHasher<<Sha256 as HashImpl>::Context>)>>,
@@ -45,8 +51,16 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    pub(crate) const fn new(large_headers: Arc<Semaphore>) -> Self {
-        Self { header: Vec::new(), lines: 0, is_too_large: false, hashers: None, large_headers, permit: None }
+    pub(crate) const fn new(large_headers: Arc<Semaphore>, hashes_body: bool) -> Self {
+        Self {
+            header: Vec::new(),
+            lines: 0,
+            hashes_body,
+            is_too_large: false,
+            hashers: None,
+            large_headers,
+            permit: None,
+        }
     }
 
     pub(crate) fn push(&mut self, mut bytes: &[u8]) {
@@ -76,8 +90,12 @@ impl Collector {
     }
 
     fn begin_body(&mut self) {
-        let parsed = AuthenticatedMessage::parse_with_opts(&self.header, None, false).unwrap_or_default();
-        let is_used = |form: &Canonicalization| parsed.dkim_headers.iter().any(|field| field.header.cb == *form);
+        let header = if self.hashes_body { &self.header[..] } else { &[] };
+        let parsed = AuthenticatedMessage::parse_with_opts(header, None, false).unwrap_or_default();
+        let is_used = |form: &Canonicalization| {
+            parsed.dkim_headers.iter().any(|field| field.header.cb == *form)
+                || parsed.ams_headers.last().is_some_and(|field| field.header.cb == *form)
+        };
         let forms = [Canonicalization::Simple, Canonicalization::Relaxed].into_iter().filter(is_used);
         self.hashers = Some(forms.map(|form| (form, BodyHasher::new(Sha256::hasher(), form, 0))).collect());
     }

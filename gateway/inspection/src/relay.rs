@@ -25,9 +25,14 @@ fn address_in(word: &str) -> Option<IpAddr> {
     literal.trim_start_matches("ipv6:").parse().ok()
 }
 
-const fn is_public(address: IpAddr) -> bool {
+pub(crate) const fn is_public(address: IpAddr) -> bool {
     match address {
-        IpAddr::V4(address) => !(address.is_loopback() || address.is_private() || address.is_link_local()),
+        IpAddr::V4(address) => {
+            !(address.is_loopback()
+                || address.is_private()
+                || address.is_link_local()
+                || matches!(address.to_bits().to_be_bytes(), [100, 64..128, ..]))
+        }
         IpAddr::V6(address) => !(address.is_loopback() || address.is_unique_local() || address.is_unicast_link_local()),
     }
 }

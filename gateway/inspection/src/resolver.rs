@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use securanet_dns::{Dns, DnsFailure, Kind, Value};
+use securanet_dns::{Absent, Dns, DnsFailure, Kind, Value};
 use tokio::{
     task::JoinHandle,
     time::{Instant, timeout_at},
@@ -22,6 +22,11 @@ pub struct Temporary;
 pub trait Resolver: Sync {
     /// The records of a name; none if it does not exist.
     fn lookup(&self, name: &str, kind: Kind) -> impl Future<Output = Result<Vec<Value>, Temporary>> + Send;
+
+    /// Whether a name exists, or may exist.
+    fn exists(&self, _name: &str) -> impl Future<Output = bool> + Send {
+        async { true }
+    }
 
     /// The TXT records of a name.
     fn text_records(&self, name: &str) -> impl Future<Output = Result<Vec<Vec<u8>>, Temporary>> + Send {
@@ -49,6 +54,10 @@ impl Guarded {
         Self { dns, next_probe: Arc::default() }
     }
 
+    pub(crate) fn is_down(&self) -> bool {
+        self.next_probe.lock().is_some()
+    }
+
     /// The query is a task, because an outage of several resolvers is detected later than a message stops waiting.
     fn query(&self, name: &str, kind: Kind) -> JoinHandle<Result<Vec<Value>, Temporary>> {
         let (this, name) = (self.clone(), name.to_owned());
@@ -73,6 +82,10 @@ impl Guarded {
 }
 
 impl Resolver for Guarded {
+    async fn exists(&self, name: &str) -> bool {
+        self.is_down() || !matches!(self.dns.records(name, Kind::A).await, Ok(Err(Absent::NoSuchName)))
+    }
+
     async fn lookup(&self, name: &str, kind: Kind) -> Result<Vec<Value>, Temporary> {
         if let Some(known) = self.dns.cached_records(name, kind) {
             return Ok(known.unwrap_or_default());
@@ -101,6 +114,10 @@ impl<'r, R> Limited<'r, R> {
 }
 
 impl<R: Resolver> Resolver for Limited<'_, R> {
+    async fn exists(&self, name: &str) -> bool {
+        timeout_at(self.deadline, self.inner.exists(name)).await.unwrap_or(true)
+    }
+
     async fn lookup(&self, name: &str, kind: Kind) -> Result<Vec<Value>, Temporary> {
         timeout_at(self.deadline, self.inner.lookup(name, kind)).await.unwrap_or(Err(Temporary))
     }

@@ -50,6 +50,7 @@ pub(crate) enum Method {
     Spf,
     Dkim,
     Dmarc,
+    Arc,
 }
 
 impl Method {
@@ -58,6 +59,7 @@ impl Method {
             Self::Spf => "spf",
             Self::Dkim => "dkim",
             Self::Dmarc => "dmarc",
+            Self::Arc => "arc",
         }
     }
 }
@@ -70,11 +72,13 @@ pub(crate) struct Entry {
     reason: Option<&'static str>,
     /// The property, and the domain that was checked.
     subject: Option<(&'static str, DomainName)>,
+    /// The selector of a signature, for reports.
+    pub(crate) selector: String,
 }
 
 impl Entry {
     pub(crate) const fn new(method: Method, verdict: Verdict) -> Self {
-        Self { method, verdict, reason: None, subject: None }
+        Self { method, verdict, reason: None, subject: None, selector: String::new() }
     }
 
     /// Text of the sender that is no domain name is left out.

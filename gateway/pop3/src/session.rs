@@ -119,6 +119,7 @@ impl Protocol for Pop3 {
         match why {
             Refusal::TooManyConnections => "-ERR [SYS/TEMP] Too many connections, try again later.\r\n",
             Refusal::TooManyFromAddress => "-ERR [SYS/TEMP] Too many connections from your address.\r\n",
+            Refusal::Banned => "-ERR [SYS/TEMP] Your address is banned.\r\n",
             Refusal::Draining => "-ERR [SYS/TEMP] Server shutting down.\r\n",
         }
     }

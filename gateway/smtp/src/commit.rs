@@ -18,7 +18,7 @@ use crate::{
     envelope::{Accepted, Envelope},
     fallback_queue,
     grammar::Reply,
-    incoming::Sinks,
+    incoming::Stored,
     metric,
     plan::{MessageInfo, Plan},
     server::Smtp,
@@ -35,6 +35,7 @@ pub(crate) struct Commit<'a> {
     pub(crate) smtp: &'a Smtp,
     /// Queue ID of the message in logs, in the Received field and in the reply.
     pub(crate) id: &'a str,
+    begun: Instant,
 }
 
 /// Every target of a recipient has forwarded this message before.
@@ -58,14 +59,26 @@ pub(crate) struct Committed {
     pub(crate) message_id: Option<String>,
 }
 
-impl Commit<'_> {
+impl<'a> Commit<'a> {
+    pub(crate) fn new(smtp: &'a Smtp, id: &'a str) -> Self {
+        Self { smtp, id, begun: Instant::now() }
+    }
+
     /// Commits the message for its envelope.
-    pub(crate) async fn run(&self, envelope: &Envelope, sinks: Sinks, info: MessageInfo<'_>) -> Committed {
-        let begun = Instant::now();
-        let messages = match self.finish(sinks).await {
-            Ok(messages) => messages,
-            Err(reply) => return Committed { replies: self.to_all(envelope, reply), message_id: None },
-        };
+    pub(crate) async fn run(&self, envelope: &Envelope, stored: Stored, info: MessageInfo<'_>) -> Committed {
+        match self.finish(stored).await {
+            Ok(messages) => self.deliver(envelope, messages, info).await,
+            Err(reply) => Committed { replies: self.to_all(envelope, reply), message_id: None },
+        }
+    }
+
+    /// Commits the copies of a finished message.
+    pub(crate) async fn deliver(
+        &self,
+        envelope: &Envelope,
+        messages: Vec<(TenantId, Ingested)>,
+        info: MessageInfo<'_>,
+    ) -> Committed {
         let first = messages.first().map(|(_, ingested)| ingested);
         let message_id = first.and_then(|ingested| ingested.message_id.clone());
         if first.is_some_and(|ingested| ingested.received_count > trace::RECEIVED_MAX) {
@@ -87,7 +100,7 @@ impl Commit<'_> {
         plan.log_sent_copy(self.id, &results);
         let replies = self.replies(envelope, &plan, &plan.copy_results(&results)).await;
         if replies.iter().any(Reply::is_positive) {
-            metric::stored(self.smtp.protocol(), size_bytes, begun.elapsed());
+            metric::stored(self.smtp.protocol(), size_bytes, self.begun.elapsed());
             self.collect_recipients(envelope);
         }
         Committed { replies, message_id }
@@ -106,7 +119,7 @@ impl Commit<'_> {
     }
 
     /// Whether each recipient has a reply of its own (RFC 2033 4.2).
-    fn separate(&self) -> bool {
+    pub(crate) fn separate(&self) -> bool {
         self.smtp.settings.is_lmtp()
     }
 
@@ -115,10 +128,11 @@ impl Commit<'_> {
         vec![reply; if self.separate() { envelope.recipients.len() } else { 1 }]
     }
 
-    async fn finish(&self, sinks: Sinks) -> Result<Vec<(TenantId, Ingested)>, Reply> {
+    /// Makes the content durable, once for each tenant.
+    pub(crate) async fn finish(&self, Stored { sinks, changes }: Stored) -> Result<Vec<(TenantId, Ingested)>, Reply> {
         let mut messages = Vec::with_capacity(sinks.len());
         for (tenant, sink) in sinks {
-            let finished = match tokio::time::timeout(FINISH_TIMEOUT, sink.finish()).await {
+            let finished = match tokio::time::timeout(FINISH_TIMEOUT, sink.finish_with(changes.clone())).await {
                 Ok(finished) => finished,
                 Err(_) => Err(StoreError::Unavailable("message content was not made durable in time".to_owned())),
             };
@@ -205,9 +219,7 @@ impl Commit<'_> {
 
     async fn reply(&self, envelope: &Envelope, recipient: usize, worst: Option<&CopyResult>) -> Reply {
         match worst {
-            Some(CopyResult::Stored { .. } | CopyResult::Queued { .. }) => {
-                Reply::new(250, (0, 0), format!("Ok: queued as {}", self.id))
-            }
+            Some(CopyResult::Stored { .. } | CopyResult::Queued { .. }) => self.queued(),
             Some(CopyResult::OverQuota) => match envelope.recipients[recipient].accepted.accounts().first() {
                 Some(account) => self.smtp.recipients.over_quota(account).await,
                 None => store_error::no_commit(),
@@ -224,7 +236,12 @@ impl Commit<'_> {
         }
     }
 
-    fn failed(&self, error: &StoreError) -> Reply {
+    /// The reply for an accepted message.
+    pub(crate) fn queued(&self) -> Reply {
+        Reply::new(250, (0, 0), format!("Ok: queued as {}", self.id))
+    }
+
+    pub(crate) fn failed(&self, error: &StoreError) -> Reply {
         tracing::warn!(mail = self.id, %error, "message not committed");
         store_error::of_store(error)
     }

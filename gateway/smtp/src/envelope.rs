@@ -5,6 +5,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use securanet_gateway::{
+    inspection::Filtering,
     local_delivery::{self, ForwardedRecipient, quota_account},
     model::{
         GroupId, TenantId, UnixMillis,
@@ -131,6 +132,8 @@ pub(crate) struct Envelope {
     pub(crate) deliver_by: Option<DeliverBy>,
     /// Reservations for the members of large mailing lists.
     pub(crate) held: Vec<MemberReservation>,
+    /// The filters of the transaction, until its content begins.
+    pub(crate) filtering: Option<Box<dyn Filtering>>,
     /// Accounts and forwarding targets of all recipients.
     accounts: usize,
     /// Forwarded messages: one for each sender and forwarding address.
@@ -148,6 +151,7 @@ impl Envelope {
             hold_until: None,
             deliver_by: None,
             held: Vec::new(),
+            filtering: None,
             accounts: 0,
             messages: HashSet::new(),
         }
@@ -167,6 +171,14 @@ impl Envelope {
             tenants,
             ..Self::new(mail)
         }
+    }
+
+    /// The same envelope for a part of its copies.
+    pub(crate) fn with_recipients(&self, recipients: Vec<Recipient>) -> Self {
+        let (tenants, submitter, outbound_queue) =
+            (self.tenants.clone(), self.submitter.clone(), self.outbound_queue.clone());
+        let (hold_until, deliver_by) = (self.hold_until, self.deliver_by);
+        Self { recipients, tenants, submitter, outbound_queue, hold_until, deliver_by, ..Self::new(self.mail.clone()) }
     }
 
     /// Adds a recipient.

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use securanet_gateway::{
     client::StoreClient,
-    inspection::{Inspection, Report},
-    model::{StoreError, TenantId},
+    inspection::{Filtered, Filtering, Inspection, Report},
+    model::{StoreError, TenantId, content::HeaderChange},
     origin::Origin,
     progress::Progress,
     store::ContentSink,
@@ -32,6 +33,13 @@ const PIECE_BYTES: usize = 16 * 1024;
 /// One sink per tenant.
 pub(crate) type Sinks = Vec<(TenantId, Box<dyn ContentSink>)>;
 
+/// A message whose content the store has, except for its end.
+pub(crate) struct Stored {
+    pub(crate) sinks: Sinks,
+    /// What the filters change in its header.
+    pub(crate) changes: Vec<HeaderChange>,
+}
+
 /// A message being received.
 pub(crate) struct IncomingMessage {
     sinks: Sinks,
@@ -44,6 +52,7 @@ pub(crate) struct IncomingMessage {
     /// Removes fields that only Exchange may set. `Some` until the header is complete.
     exchange_fields: Option<ExchangeFields>,
     inspection: Option<Box<dyn Inspection>>,
+    filtering: Option<Box<dyn Filtering>>,
     eight_bit: bool,
     eight_bit_header: bool,
     is_redirected: bool,
@@ -75,11 +84,12 @@ pub(crate) struct IncomingOptions<'a> {
     /// Removes fields that only Exchange may set.
     pub(crate) exchange_fields: Option<ExchangeFields>,
     pub(crate) inspection: Option<Box<dyn Inspection>>,
+    pub(crate) filtering: Option<Box<dyn Filtering>>,
 }
 
 /// A completely received message.
 pub(crate) struct ReceivedMessage {
-    pub(crate) sinks: Sinks,
+    pub(crate) stored: Stored,
     /// The message contains non-ASCII bytes.
     pub(crate) eight_bit: bool,
     /// The header contains non-ASCII bytes.
@@ -104,6 +114,7 @@ impl IncomingMessage {
             completion,
             exchange_fields,
             inspection,
+            filtering,
         } = options;
         let mut incoming = Self {
             sinks: Vec::with_capacity(tenants.len()),
@@ -113,6 +124,7 @@ impl IncomingMessage {
             completion,
             exchange_fields,
             inspection,
+            filtering,
             eight_bit: false,
             eight_bit_header: false,
             is_redirected: false,
@@ -143,7 +155,7 @@ impl IncomingMessage {
     /// Refuses the message: drops what was written, and skips the rest. The first refusal is kept.
     pub(crate) fn refuse(&mut self, reply: Reply) {
         self.sinks.clear();
-        self.inspection = None;
+        (self.inspection, self.filtering) = (None, None);
         self.completion = None;
         self.scanner.discard();
         self.refused.get_or_insert(reply);
@@ -169,7 +181,10 @@ impl IncomingMessage {
         }
         self.eight_bit |= !bytes.is_ascii();
         let changed = self.inspection.as_mut().and_then(|inspection| inspection.read(bytes));
-        let bytes = changed.as_deref().unwrap_or(bytes);
+        self.put_checked(changed.as_deref().unwrap_or(bytes)).await;
+    }
+
+    async fn put_checked(&mut self, bytes: &[u8]) {
         let Some(completion) = &mut self.completion else { return self.put(bytes).await };
         match completion.push(bytes).await {
             Ok(None) => {}
@@ -199,6 +214,9 @@ impl IncomingMessage {
         if bytes.is_empty() {
             return;
         }
+        if let Some(filtering) = &mut self.filtering {
+            filtering.write(bytes).await;
+        }
         let deadline = Instant::now() + WRITE_TIMEOUT;
         for (_, sink) in &mut self.sinks {
             if let Err(error) = timeout_at(deadline, sink.write(bytes)).await.unwrap_or(Err(StoreError::Busy)) {
@@ -213,11 +231,8 @@ impl IncomingMessage {
     /// # Errors
     /// The reply, if the message was refused.
     pub(crate) async fn finish(mut self) -> Result<ReceivedMessage, Reply> {
-        let mut report = Report::default();
-        if let Some((rest, checks)) = self.inspection.take().map(Inspection::finish) {
-            self.put(&rest).await;
-            report = checks.await;
-        }
+        let (rest, checks) = self.inspection.take().map(Inspection::finish).unzip();
+        self.put_checked(&rest.unwrap_or_default()).await;
         if let Some(completion) = self.completion.take() {
             match completion.finish().await {
                 Ok(completed) => self.put_header(completed).await,
@@ -227,15 +242,22 @@ impl IncomingMessage {
         if let Some(fields) = self.exchange_fields.take() {
             self.put_unfiltered(&fields.finish()).await;
         }
-        match self.refused {
-            None => Ok(ReceivedMessage {
-                sinks: self.sinks,
-                eight_bit: self.eight_bit,
-                eight_bit_header: self.eight_bit_header,
-                is_redirected: self.is_redirected,
-                report,
-            }),
-            Some(reply) => Err(reply),
+        if let Some(reply) = self.refused {
+            return Err(reply);
         }
+        let (report, filtered) =
+            tokio::join!(OptionFuture::from(checks), OptionFuture::from(self.filtering.map(Filtering::finish)));
+        let (mut report, Filtered { fields, findings, changes }) =
+            (report.unwrap_or_default(), filtered.unwrap_or_default());
+        report.fields += &fields;
+        // Malware is a better reason for a rejection than DMARC.
+        report.findings.splice(..0, findings);
+        Ok(ReceivedMessage {
+            stored: Stored { sinks: self.sinks, changes },
+            eight_bit: self.eight_bit,
+            eight_bit_header: self.eight_bit_header,
+            is_redirected: self.is_redirected,
+            report,
+        })
     }
 }

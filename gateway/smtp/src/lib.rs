@@ -23,6 +23,7 @@ mod member_limit;
 pub mod metric;
 mod plan;
 mod recipients;
+mod screening;
 mod server;
 mod session;
 mod settings;

@@ -17,9 +17,11 @@ pub(crate) mod local;
 mod remote;
 mod sent;
 
+use std::collections::HashSet;
+
 use securanet_gateway::{
     local_delivery::{Copies, CopyResult, Request, Source},
-    model::{Address, StoreError, TenantId, content::Ingested},
+    model::{AccountId, Address, StoreError, TenantId, content::Ingested, outbound::Acceptance},
     store::Executed,
 };
 
@@ -55,6 +57,10 @@ pub(crate) struct MessageInfo<'a> {
     pub(crate) is_redirected: bool,
     /// Header fields with the results of its checks.
     pub(crate) fields: &'a str,
+    /// Those for its queued copies.
+    pub(crate) outbound_fields: &'a str,
+    /// The accounts whose copies are marked as spam.
+    pub(crate) spam: Option<&'a HashSet<AccountId>>,
 }
 
 impl Plan {
@@ -109,16 +115,29 @@ impl Plan {
     }
 }
 
+/// All copies of a message in the form that any queue accepts, for the quarantine.
+pub(crate) fn acceptances(
+    envelope: &Envelope,
+    messages: &[(TenantId, Ingested)],
+    info: MessageInfo<'_>,
+) -> Vec<Acceptance> {
+    let (copies, remote) =
+        (local_copies(envelope, messages, info, false).0, RemoteCopies::new(envelope, messages, false));
+    let all: Vec<_> = (0..copies.count() + remote.len()).collect();
+    let builder = RequestBuilder { envelope, messages, info, copies: &copies, remote: &remote };
+    builder.acceptances(&all).into_iter().map(|(acceptance, _)| acceptance).collect()
+}
+
 /// The copies for accounts, and those of each recipient.
 fn local_copies<'a>(
     envelope: &'a Envelope,
     messages: &'a [(TenantId, Ingested)],
-    MessageInfo { id, fields, .. }: MessageInfo<'a>,
+    MessageInfo { id, fields, spam, .. }: MessageInfo<'a>,
     separate: bool,
 ) -> (Copies<'a>, Vec<Vec<usize>>) {
     let source =
         if separate { Source::Lmtp { id } } else { Source::Smtp { id, recipients: envelope.recipients.len() } };
-    let mut copies = Copies::new(source, &envelope.mail.sender, messages).with_fields(fields);
+    let mut copies = Copies::new(source, &envelope.mail.sender, messages).with_fields(fields).with_spam(spam);
     let add =
         |recipient| if is_queued(envelope, recipient, separate) { Vec::new() } else { copies.add(recipient.local()) };
     let by_recipient = envelope.recipients.iter().map(add).collect();

@@ -6,8 +6,9 @@ use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, Protocol, Refusal},
     contacts::collect::Collector,
-    inspection::Inspector,
+    inspection::{Filters, Inspector},
     login::Authenticator,
+    protection::Protection,
     source::Sources,
     store::BoxFuture,
 };
@@ -33,6 +34,8 @@ pub struct Smtp {
     pub(crate) submission: Option<Submission>,
     pub(crate) collector: Option<Collector>,
     pub(crate) inspector: Option<Arc<dyn Inspector>>,
+    pub(crate) filters: Option<Arc<dyn Filters>>,
+    pub(crate) protection: Option<Arc<Protection>>,
 }
 
 impl Smtp {
@@ -50,6 +53,8 @@ impl Smtp {
             submission: None,
             collector: None,
             inspector: None,
+            filters: None,
+            protection: None,
         }
     }
 
@@ -78,6 +83,12 @@ impl Smtp {
     #[must_use]
     pub fn with_inspector(self, inspector: Option<Arc<dyn Inspector>>) -> Self {
         Self { inspector, ..self }
+    }
+
+    /// Acts on findings by policy, passes mail to these filters, and applies the limits of all gateways together.
+    #[must_use]
+    pub fn with_protection(self, protection: Arc<Protection>, filters: Option<Arc<dyn Filters>>) -> Self {
+        Self { protection: Some(protection), filters, ..self }
     }
 
     /// Serves a user of this machine, who submits without logging in. The connection must not come from the network.
@@ -110,6 +121,7 @@ impl Protocol for Smtp {
         match why {
             Refusal::TooManyConnections => "421 4.3.2 Error: too many connections, try again later\r\n",
             Refusal::TooManyFromAddress => "421 4.7.0 Error: too many connections from your address\r\n",
+            Refusal::Banned => "421 4.7.0 Error: your address is banned, try again later\r\n",
             Refusal::Draining => "421 4.3.2 Service shutting down, closing connection\r\n",
         }
     }

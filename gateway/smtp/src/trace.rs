@@ -6,6 +6,7 @@
 
 use std::{io::Write, net::IpAddr};
 
+pub(crate) use securanet_gateway::notice::date_time;
 use securanet_gateway::{
     connection::TlsInfo,
     model::{DomainName, HostLiteral, UnixMillis},
@@ -99,13 +100,6 @@ pub(crate) fn hold_comment(hold: Option<Hold>) -> String {
 fn comment(text: &str) -> String {
     let is_valid = |c: char| c == ' ' || c.is_ascii_graphic() && !matches!(c, '(' | ')' | '\\');
     text.chars().map(|c| if is_valid(c) { c } else { '?' }).collect()
-}
-
-/// RFC 5322 3.3, in UTC.
-pub(crate) fn date_time(at: UnixMillis) -> impl std::fmt::Display {
-    let second = i64::try_from(at.seconds()).unwrap_or(i64::MAX);
-    let time = jiff::Timestamp::from_second(second).unwrap_or(jiff::Timestamp::MAX);
-    time.strftime("%a, %d %b %Y %H:%M:%S +0000")
 }
 
 /// RFC 3339 5.6, in UTC.

@@ -9,6 +9,7 @@ mod message;
 pub mod metric;
 mod server;
 pub mod setup;
+pub mod unsubscribe;
 
 pub use hyper::{HeaderMap, Method, StatusCode, header};
 use securanet_gateway::store::BoxFuture;

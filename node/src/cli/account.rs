@@ -48,6 +48,16 @@ pub(crate) enum Account {
         /// Address of the account.
         address: String,
     },
+    /// After a break-in: end the sessions of an account, revoke its passwords, hold its queued mail, and list what to check.
+    Secure {
+        /// Address of the account.
+        address: String,
+    },
+    /// After a false alarm: end the hold or block of an account, and send its held mail.
+    Release {
+        /// Address of the account.
+        address: String,
+    },
     /// Change the name of an account's owner.
     Set {
         /// Address of the account.

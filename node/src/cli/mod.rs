@@ -4,6 +4,7 @@
 
 mod account;
 mod alias;
+mod ban;
 mod contact;
 mod demo;
 mod dkim;
@@ -19,6 +20,7 @@ mod node;
 mod package;
 mod password;
 mod policy;
+mod quarantine;
 mod queue;
 mod quota;
 mod relay;
@@ -36,6 +38,7 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use self::{
     account::Account,
     alias::Alias,
+    ban::Ban,
     contact::{Contact, ContactDetails, ContactFormat},
     demo::Demo,
     dkim::{Dkim, DkimAlgorithm},
@@ -51,6 +54,7 @@ pub(crate) use self::{
     package::{Completions, ManPages, Sendmail, Shell},
     password::Password,
     policy::Policy,
+    quarantine::Quarantine,
     queue::{Queue, QueueFilter, QueueSelection},
     quota::QuotaArgs,
     relay::Relay,
@@ -276,7 +280,39 @@ pub(crate) enum Command {
         #[command(flatten)]
         target: Target,
     },
-    /// Show the delivery history of an outbound message, or with `--to` where a message was stored.
+    /// Manage messages that a filter or an attachment rule has stopped.
+    Quarantine {
+        /// Action on quarantined messages.
+        #[command(subcommand)]
+        action: Quarantine,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Manage bans of addresses and networks.
+    Ban {
+        /// Action on bans.
+        #[command(subcommand)]
+        action: Ban,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Sum up the DMARC reports in a mailbox: who sends mail with your domains in From.
+    DmarcReport {
+        /// The account that gets the reports (`rua` of the DMARC record).
+        address: String,
+        /// Its mailbox with the reports.
+        #[arg(long, default_value = "INBOX")]
+        mailbox: String,
+        /// Only reports that arrived in so many days.
+        #[arg(long, default_value_t = 30)]
+        days: u32,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show what the checks did with a message and its outbound delivery history, or with `--to` where a message was stored.
     Trace {
         /// Message-ID, with or without angle brackets, or the id that logs and bounces show.
         message_id: String,

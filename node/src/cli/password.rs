@@ -21,6 +21,12 @@ pub(crate) enum Password {
         address: String,
         /// Label to recognise it by.
         label: String,
+        /// Accept it only for these protocols: imap, pop3, smtp, carddav, ldap. Default: all.
+        #[arg(long, value_delimiter = ',')]
+        protocol: Vec<String>,
+        /// Let it expire after so many days. Default: never.
+        #[arg(long, value_name = "DAYS")]
+        expires_in_days: Option<u32>,
     },
     /// List the app passwords of an account.
     AppList {

@@ -7,7 +7,7 @@ use securanet_raft::CACHE_BYTES_MIN;
 use super::{Config, ConfigError, Listener, ListenerProtocol, Tls};
 use crate::{
     check::{self, InvalidValue},
-    roles,
+    inspection, roles,
 };
 
 /// More than any machine has: a typo.
@@ -18,7 +18,7 @@ impl Config {
         let wrong = |key: &str, problem: String, remedy: &str| {
             Err(ConfigError::Value { path: path.to_owned(), key: key.to_owned(), problem, remedy: remedy.to_owned() })
         };
-        if let Some(InvalidValue { key, problem, remedy }) = roles::check(self) {
+        if let Some(InvalidValue { key, problem, remedy }) = roles::check(self).or_else(|| inspection::check(self)) {
             return wrong(&key, problem, &remedy);
         }
         let store = &self.store;

@@ -37,7 +37,11 @@ const fn senders_of_command(command: &Command) -> Senders<'_> {
     match command {
         Command::Directory(command) => senders_of_directory_command(command),
         // Mail and its queues: the normal service of gateways.
-        Command::Account(..) | Command::Deliver(_) | Command::Outbound(_) | Command::Contacts(..) => Senders::Nodes,
+        Command::Account(..)
+        | Command::Deliver(_)
+        | Command::Outbound(_)
+        | Command::Contacts(..)
+        | Command::Screening(_) => Senders::Nodes,
         Command::Queue(command) => match command {
             QueueCommand::FanOut(_) | QueueCommand::Release { .. } | QueueCommand::Discard(_) => Senders::Nodes,
             // Sent by the store that leads the queue's group, after delivery to other groups.
@@ -79,7 +83,7 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         | C::DeleteDkimKey { .. }
         | C::SendTlsReports { .. } => Senders::Nodes,
         // The admin API, logins and synchronisation of a gateway.
-        C::Source(_) => Senders::Nodes,
+        C::Source(_) | C::Protection(_) => Senders::Nodes,
         // Results of outbound delivery.
         C::PutStsPolicy(_) | C::CountTls(_) | C::TakeTlsReport { .. } | C::SettleTlsReport { .. } => Senders::Nodes,
         C::UpdateNode(facts) if facts.store => Senders::Stores,
@@ -100,9 +104,12 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
 const fn senders_of_query(query: &Query) -> Senders<'_> {
     match query {
         Query::Directory(query) => senders_of_directory_query(query),
-        Query::Account(..) | Query::Contacts(..) | Query::Outbound(_) | Query::DomainUsage | Query::Totals => {
-            Senders::Nodes
-        }
+        Query::Account(..)
+        | Query::Screening(_)
+        | Query::Contacts(..)
+        | Query::Outbound(_)
+        | Query::DomainUsage
+        | Query::Totals => Senders::Nodes,
         Query::Queue(query) => match query {
             QueueQuery::Depth | QueueQuery::Held { .. } => Senders::Nodes,
             QueueQuery::Pending { .. } => Senders::Stores,
@@ -140,6 +147,7 @@ const fn senders_of_directory_query(query: &DirectoryQuery) -> Senders<'_> {
         | Q::Forwardings(_)
         | Q::Nodes
         | Q::Source(_)
+        | Q::Protection(_)
         | Q::Lifecycle => Senders::Nodes,
         Q::JoinTokens | Q::EnrolmentSecrets => Senders::Stores,
         Q::Authority => Senders::NoNode,

@@ -76,7 +76,7 @@ impl Putting {
     }
 
     async fn receive(&mut self, mut sink: Box<dyn ContentSink>) -> Result<PutAnswer, Status> {
-        let mut received_bytes = 0;
+        let (mut received_bytes, mut changes) = (0, Vec::new());
         loop {
             match self.next().await? {
                 Some(PutStep::Bytes(bytes)) => {
@@ -85,8 +85,9 @@ impl Putting {
                         return Ok(PutAnswer::Failed(error));
                     }
                 }
+                Some(PutStep::HeaderChanges(given)) => changes = given,
                 Some(PutStep::End(size_bytes)) if size_bytes == received_bytes => {
-                    return Ok(outcome(sink.finish().await));
+                    return Ok(outcome(sink.finish_with(changes).await));
                 }
                 Some(PutStep::End(_)) => return Err(Status::invalid_argument("the message is incomplete")),
                 Some(PutStep::Begin { .. }) => return Err(Status::invalid_argument("a message must begin only once")),

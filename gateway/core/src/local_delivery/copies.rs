@@ -2,7 +2,10 @@
 //!
 //! An account that several recipients expand to gets one copy, with the folder and Delivered-To of the first.
 
-use std::{collections::HashMap, fmt::Display};
+use std::{
+    collections::{HashMap, HashSet},
+    fmt::Display,
+};
 
 use securanet_model::{
     AccountId, GroupId, KeyedHash, ReversePath, TenantId,
@@ -17,6 +20,9 @@ use super::keys;
 
 /// Format version of a recipient's prefix in its [`Sealed`]: plain bytes.
 const PREFIX_FORMAT: u8 = 1;
+
+/// The field that marks a copy as spam, for the rules of mail programs and of other servers.
+pub const SPAM_FIELD: &str = "X-Spam-Flag: YES\r\n";
 
 /// Where a message comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +71,7 @@ pub struct Copies<'a> {
     by_account: HashMap<AccountId, usize>,
     /// Header fields that all copies get after their own.
     fields: &'a str,
+    spam: Option<&'a HashSet<AccountId>>,
 }
 
 pub(super) struct AccountCopy {
@@ -79,13 +86,19 @@ impl<'a> Copies<'a> {
     /// Begins the plan of a message that was stored once for each tenant of its accounts.
     #[must_use]
     pub fn new(source: Source<'a>, sender: &'a ReversePath, messages: &'a [(TenantId, Ingested)]) -> Self {
-        Self { source, sender, messages, copies: Vec::new(), by_account: HashMap::new(), fields: "" }
+        Self { source, sender, messages, copies: Vec::new(), by_account: HashMap::new(), fields: "", spam: None }
     }
 
     /// Gives all copies these header fields, each with its CRLF.
     #[must_use]
     pub fn with_fields(self, fields: &'a str) -> Self {
         Self { fields, ..self }
+    }
+
+    /// Marks the copies of these accounts as spam.
+    #[must_use]
+    pub fn with_spam(self, spam: Option<&'a HashSet<AccountId>>) -> Self {
+        Self { spam, ..self }
     }
 
     /// Adds a recipient; returns the numbers of its copies.
@@ -112,6 +125,9 @@ impl<'a> Copies<'a> {
         let owner = account.list_owner.clone().filter(|_| *self.sender != ReversePath::Null).map(ReversePath::Address);
         let mut prefix = recipient_prefix(owner.as_ref().unwrap_or(self.sender), &recipient.address);
         prefix.extend_from_slice(self.fields.as_bytes());
+        if self.spam.is_some_and(|spam| spam.contains(&account.account)) {
+            prefix.extend_from_slice(SPAM_FIELD.as_bytes());
+        }
         let to = deliver_to(account, &prefix, self.duplicate_key(account));
         let (tenant, to) = match (self.source, self.messages) {
             (Source::Report, [(tenant, _)]) => (*tenant, DeliverTo { folder: None, ..to }),

@@ -22,7 +22,7 @@ mod result;
 mod tests;
 
 pub use self::{
-    copies::{Copies, Recipient, Source, deliver_to, recipient_prefix},
+    copies::{Copies, Recipient, SPAM_FIELD, Source, deliver_to, recipient_prefix},
     forwarding::{ForwardedRecipient, LoopCheck, destination_of, forwarded_options, origin_of, sender_to_look_up},
     keys::{duplicate_key, forwarding_key, once_key, queued_delivery_key},
     lookup::{Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy, quota_account},

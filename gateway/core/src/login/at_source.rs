@@ -52,7 +52,11 @@ impl Authenticator {
         let known = logins.sources.known.current().await?;
         let source = known.get(&link.source).ok_or(LoginError::SourceUnavailable)?;
         let account = &credentials.account;
-        match (LinkedLogin { authenticator: self, logins, source, account, link, client, password }).check().await {
+        let set_after = super::in_time(self.client().restrictions(account)).await?.source_password_after;
+        match (LinkedLogin { authenticator: self, logins, source, account, link, client, password, set_after })
+            .check()
+            .await
+        {
             Ok(()) => Ok(Some(Proof::Password)),
             Err(LoginError::Refused) => Ok(None),
             Err(error) => Err(error),

@@ -1,23 +1,21 @@
 //! The authenticator: looks up users, delays attempts after failures, checks passwords, and opens sessions.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, OnceLock},
-};
+use std::{net::IpAddr, sync::Arc};
 
 use aws_lc_rs::hmac;
 use ipnet::IpNet;
+use quick_cache::sync::Cache;
 use securanet_model::{
-    AccountId, Address, DomainId, Freshness, StoreError,
-    directory::{AccountStatus, Cluster, Credentials, DirectoryAnswer, DirectoryQuery, Page, ScramVerifier},
+    AccountId, AppPasswordId, Freshness, StoreError,
+    directory::{AccountStatus, Cluster, Credentials, DirectoryAnswer, DirectoryQuery},
     limits::DIRECTORY_LAG_MILLIS,
-    policy::Scope,
+    protection::Service,
     request::Topic,
     source::{Link, LoginData, SourceAnswer, SourceName, SourceQuery},
 };
 use tokio::{
     sync::{OnceCell, watch},
-    task::JoinHandle,
+    task::JoinSet,
     time::Instant,
 };
 
@@ -30,15 +28,19 @@ use super::{
     linked::SourceLogins,
     login_name::{LoginName, NAME_BYTES_MAX},
     look_up,
-    password::{AppPasswordText, Password, SALT_BYTES, SCRAM_ITERATIONS, random},
+    password::{AppPasswordText, Password, random},
     sessions::{self, OpenSessions, Proof},
     throttle::{Attempt, Subject, Throttle},
 };
 use crate::{
     client::{AccountLocation, StoreClient},
     metric,
+    protection::{Familiarity, Protection},
     source::Sources,
 };
+
+/// Wrong passwords that are remembered, as keyed hashes; about 10 MB.
+const WRONG_PASSWORDS_MAX: usize = 100_000;
 
 /// Settings for authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -48,20 +50,24 @@ pub struct LoginSettings {
 }
 
 /// Checks passwords and runs SASL exchanges for all protocols of this process.
+#[derive(Clone)]
 pub struct Authenticator {
-    client: StoreClient,
-    settings: LoginSettings,
+    pub(super) client: StoreClient,
+    pub(super) settings: LoginSettings,
     /// Random key for tags of names and passwords; never stored.
-    key: hmac::Key,
-    cluster: OnceCell<Cluster>,
-    hasher: Hasher,
-    credential_cache: Arc<CredentialCache>,
-    throttle: Arc<Throttle>,
-    logins: Arc<OpenSessions>,
+    pub(super) key: hmac::Key,
+    pub(super) cluster: Arc<OnceCell<Cluster>>,
+    pub(super) hasher: Arc<Hasher>,
+    pub(super) credential_cache: Arc<CredentialCache>,
+    pub(super) wrong_passwords: Arc<Cache<Tag, ()>>,
+    pub(super) throttle: Arc<Throttle>,
+    pub(super) logins: Arc<OpenSessions>,
     /// The directory's change counter.
-    directory: watch::Receiver<u64>,
-    watcher: OnceLock<JoinHandle<()>>,
-    source_logins: Option<SourceLogins>,
+    pub(super) directory: watch::Receiver<u64>,
+    /// The task that ends sessions; it ends with the last clone.
+    pub(super) _watcher: Arc<JoinSet<()>>,
+    pub(super) source_logins: Option<Arc<SourceLogins>>,
+    pub(super) protection: Option<(Arc<Protection>, Service)>,
 }
 
 /// Result of a directory lookup, and the change counter before it.
@@ -101,24 +107,29 @@ impl Authenticator {
         settings: LoginSettings,
         sources: Option<Sources>,
     ) -> Result<Arc<Self>, LoginError> {
-        let authenticator = Arc::new(Self {
-            source_logins: sources.map(SourceLogins::new),
+        let (credential_cache, logins) = (Arc::<CredentialCache>::default(), Arc::<OpenSessions>::default());
+        let (directory, mut watcher) = (client.store().watch(Topic::Directory), JoinSet::new());
+        watcher.spawn(sessions::watch(
+            client.clone(),
+            directory.clone(),
+            logins.clone(),
+            Arc::downgrade(&credential_cache),
+        ));
+        Ok(Arc::new(Self {
+            source_logins: sources.map(SourceLogins::new).map(Arc::new),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>().map_err(internal)?),
-            cluster: OnceCell::new(),
-            hasher: Hasher::new().map_err(internal)?,
-            credential_cache: Arc::default(),
+            cluster: Arc::default(),
+            hasher: Arc::new(Hasher::new().map_err(internal)?),
+            credential_cache,
+            wrong_passwords: Arc::new(Cache::new(WRONG_PASSWORDS_MAX)),
             throttle: Arc::new(Throttle::new()),
-            logins: Arc::default(),
-            directory: client.store().watch(Topic::Directory),
-            watcher: OnceLock::new(),
+            logins,
+            directory,
+            _watcher: Arc::new(watcher),
+            protection: None,
             settings,
             client,
-        });
-        let credential_cache = Arc::downgrade(&authenticator.credential_cache);
-        let (changes, logins) = (authenticator.directory.clone(), authenticator.logins.clone());
-        let watch = sessions::watch(authenticator.client.clone(), changes, logins, credential_cache);
-        let _ = authenticator.watcher.set(tokio::spawn(watch));
-        Ok(authenticator)
+        }))
     }
 
     /// Checks a user name and a password, as sent with USER and PASS, LOGIN and PLAIN. Delayed after failed attempts
@@ -164,6 +175,8 @@ impl Authenticator {
         let attempt = self.begin(name.as_ref(), user, peer).await?;
         let began = Instant::now();
         let mut found = self.find(name.as_ref()).await?;
+        let text = name.as_ref().map_or(user, |name| &name.canonical);
+        let permit = self.permit(attempt, text, &found, peer).await?;
         let client = (!self.is_shared(peer)).then_some(peer);
         let mut proof = self.check_found(client, &found, name.as_ref(), password).await;
         if proof == Ok(None) {
@@ -176,14 +189,17 @@ impl Authenticator {
         }
         let error = match (&found.credentials, proof) {
             (Some(credentials), Ok(Some(proof))) if found.may_act_as(credentials, authzid) => {
-                attempt.succeeded(Instant::now());
-                return self.open(credentials, proof, found.seen);
+                let app_password = app_password_id(credentials, password).filter(|_| proof == Proof::AppPassword);
+                match self.check_restrictions(&credentials.account, app_password).await {
+                    Ok(expires) => return self.admit(permit, (credentials, found.seen), (proof, expires)),
+                    Err(error) => error,
+                }
             }
             (_, Ok(_)) => LoginError::Refused,
             (_, Err(error)) => error,
         };
         if matches!(error, LoginError::Refused | LoginError::SourceUnavailable) {
-            attempt.failed(Instant::now());
+            self.count_failure(permit, Some(self.tag(b"wrong", &[text.as_bytes(), password]))).await;
         }
         Err(self.conceal(&found, error, began).await)
     }
@@ -204,9 +220,13 @@ impl Authenticator {
         let tag = self.tag(b"subject", &[text.as_bytes()]);
         let mut subject = Subject::default();
         subject.copy_from_slice(&tag[..size_of::<Subject>()]);
+        let familiarity = match &self.protection {
+            Some((protection, _)) => protection.familiarity(text, peer).await,
+            None => Familiarity::New,
+        };
         let attempt = self
             .throttle
-            .begin((!self.is_shared(peer)).then_some(peer), subject, Instant::now())
+            .begin(((!self.is_shared(peer)).then_some(peer), familiarity), subject, Instant::now())
             .map_err(|retry_after| LoginError::TooManyAttempts { retry_after })?;
         metric::login_delayed(attempt.wait);
         tokio::time::sleep(attempt.wait).await;
@@ -314,74 +334,7 @@ impl Authenticator {
         }
         let place = AccountLocation::of(account);
         let session = self.logins.open(account, proof, seen).ok_or(LoginError::TooManySessions)?;
-        Ok(Login { account: Arc::new(account.clone()), place, session: Arc::new(session) })
-    }
-
-    /// The SCRAM verifier of a user. If there is no such user, if policy disables SCRAM, or if it did when the password
-    /// was set: a verifier that nothing matches, with a salt that is constant for this name.
-    pub(crate) async fn scram_verifier(
-        &self,
-        found: &Found,
-        name: Option<&LoginName>,
-    ) -> Result<ScramVerifier, LoginError> {
-        let domain = found.credentials.as_ref().map(|credentials| credentials.account.domain);
-        let allowed = self.scram_allowed(domain).await?;
-        let password = found.credentials.as_ref().and_then(|credentials| credentials.password.as_ref());
-        match password.and_then(|verifiers| verifiers.scram.as_ref()) {
-            Some(verifier) if allowed => Ok(verifier.clone()),
-            _ => self.unmatchable_scram(&self.full_name(name.map_or("", |name| &name.canonical)).await?).await,
-        }
-    }
-
-    /// Adds the default domain to a name without `@`. An account has the same salt for both forms. Unknown names must
-    /// too, since different salts would reveal that there is no account.
-    async fn full_name(&self, name: &str) -> Result<String, LoginError> {
-        if name.contains('@') {
-            return Ok(name.to_owned());
-        }
-        match look_up(&self.client, DirectoryQuery::Domains(Page { after: None, rows_max: 2 })).await? {
-            DirectoryAnswer::Domains(domains) => Ok(match domains.as_slice() {
-                [only] => {
-                    Address::new(name, only.name.clone()).map_or_else(|_| name.to_owned(), |full| full.canonical())
-                }
-                _ => name.to_owned(),
-            }),
-            other => Err(unexpected_response(&other)),
-        }
-    }
-
-    async fn scram_allowed(&self, domain: Option<DomainId>) -> Result<bool, LoginError> {
-        // Also queried for unknown users, so that it takes the same time.
-        let scope = domain.map_or(Scope::Cluster, Scope::Domain);
-        match look_up(&self.client, DirectoryQuery::Policy("login.scram".to_owned(), scope)).await? {
-            DirectoryAnswer::Policy(value) => Ok(value.is_none_or(|(value, _)| value != "false")),
-            other => Err(unexpected_response(&other)),
-        }
-    }
-
-    async fn unmatchable_scram(&self, name: &str) -> Result<ScramVerifier, LoginError> {
-        let cluster = self.cluster.get_or_try_init(|| self.query_cluster()).await?;
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &cluster.login_key);
-        let derive = |what: &[u8]| sign(&key, what, &[name.as_bytes()]);
-        let mut salt = derive(b"scram salt").to_vec();
-        salt.truncate(SALT_BYTES);
-        Ok(ScramVerifier {
-            salt,
-            iterations: SCRAM_ITERATIONS,
-            // The preimage of this SHA-256 value is unknown.
-            stored_key: derive(b"scram stored key"),
-            server_key: derive(b"scram server key"),
-        })
-    }
-
-    async fn query_cluster(&self) -> Result<Cluster, LoginError> {
-        match look_up(&self.client, DirectoryQuery::Cluster).await? {
-            DirectoryAnswer::Cluster(Some(cluster)) => Ok(cluster),
-            DirectoryAnswer::Cluster(None) => {
-                Err(StoreError::Unavailable("the cluster is not initialised yet".to_owned()).into())
-            }
-            other => Err(unexpected_response(&other)),
-        }
+        Ok(Login { account: Arc::new(account.clone()), place, session: Arc::new(session), expires: None })
     }
 
     pub(super) fn tag(&self, what: &[u8], parts: &[&[u8]]) -> Tag {
@@ -392,8 +345,8 @@ impl Authenticator {
         &self.client
     }
 
-    pub(super) const fn source_logins(&self) -> Option<&SourceLogins> {
-        self.source_logins.as_ref()
+    pub(super) fn source_logins(&self) -> Option<&SourceLogins> {
+        self.source_logins.as_deref()
     }
 
     pub(crate) fn hasher(&self) -> &Hasher {
@@ -402,14 +355,6 @@ impl Authenticator {
 
     pub(crate) fn credential_cache(&self) -> &CredentialCache {
         &self.credential_cache
-    }
-}
-
-impl Drop for Authenticator {
-    fn drop(&mut self) {
-        if let Some(watcher) = self.watcher.get() {
-            watcher.abort();
-        }
     }
 }
 
@@ -465,8 +410,14 @@ pub(super) fn candidate<'a>(
     (Proof::Password, main, zeroize::Zeroizing::new(typed.to_owned()))
 }
 
+/// The app password that a text selects.
+fn app_password_id(credentials: &Credentials, password: &[u8]) -> Option<AppPasswordId> {
+    let text = AppPasswordText::parse(Password::prepare(std::str::from_utf8(password).ok()?).ok()?.expose())?;
+    credentials.app_passwords.iter().find(|app| text.selects(&app.verifiers)).map(|app| app.id)
+}
+
 /// HMAC-SHA-256 of parts, each preceded by its length, so that different lists never have the same input.
-fn sign(key: &hmac::Key, what: &[u8], parts: &[&[u8]]) -> [u8; 32] {
+pub(super) fn sign(key: &hmac::Key, what: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     let mut context = hmac::Context::with_key(key);
     for part in std::iter::once(&what).chain(parts) {
         context.update(&(part.len() as u64).to_be_bytes());
@@ -481,7 +432,7 @@ fn internal(error: impl std::fmt::Display) -> LoginError {
     StoreError::Internal(error.to_string()).into()
 }
 
-fn unexpected_response(answer: &DirectoryAnswer) -> LoginError {
+pub(super) fn unexpected_response(answer: &DirectoryAnswer) -> LoginError {
     internal(format!("unexpected response from directory: {answer:?}"))
 }
 

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
 use super::{
     Login, LoginError, Mechanism, SaslContext, SaslStep,
     authenticator::{Authenticator, Found, nonce, report},
     login_name::LoginName,
     plain::PlainMessage,
+    protected::Permit,
     scram::{ClientFirst, ExpectFinal, Offer, ScramError},
     sessions::Proof,
-    throttle::Attempt,
 };
 
 /// A SASL exchange (RFC 4422). Messages are already decoded from base64.
@@ -45,7 +43,7 @@ struct ScramFinal {
     authzid: Option<String>,
     found: Found,
     waiting: ExpectFinal,
-    attempt: Attempt,
+    permit: Permit,
 }
 
 impl Exchange {
@@ -74,7 +72,7 @@ impl Exchange {
             State::Begin | State::ClientSpeaks => self.first(response).await,
             State::LoginUser => self.login_user(response),
             State::LoginPassword { user } => self.with_password(&user, None, response).await,
-            State::ScramFinal(last) => self.scram_final(*last, response),
+            State::ScramFinal(last) => self.scram_final(*last, response).await,
             State::ScramDone(login) if response.is_empty() => Ok(SaslStep::Done(login)),
             State::ScramDone(_) => Err(LoginError::Malformed("SCRAM must end with an empty response")),
             State::Over => Err(LoginError::Malformed("the authentication exchange has ended")),
@@ -134,25 +132,34 @@ impl Exchange {
         // Waits for the delay after earlier failures. The result of this attempt is recorded with its proof.
         let attempt = self.authenticator.begin(name.as_ref(), &user, self.context.peer).await?;
         let found = self.authenticator.find(name.as_ref()).await?;
+        let text = name.as_ref().map_or(&user, |name| &name.canonical);
+        let permit = self.authenticator.permit(attempt, text, &found, self.context.peer).await?;
         let verifier = self.authenticator.scram_verifier(&found, name.as_ref()).await?;
         let (waiting, challenge) = first.answer(&nonce()?, &verifier, offer);
-        self.state = State::ScramFinal(Box::new(ScramFinal { user, authzid, found, waiting, attempt }));
+        self.state = State::ScramFinal(Box::new(ScramFinal { user, authzid, found, waiting, permit }));
         Ok(SaslStep::Challenge(challenge))
     }
 
-    fn scram_final(&mut self, last: ScramFinal, response: &[u8]) -> Result<SaslStep, LoginError> {
-        let ScramFinal { user, authzid, found, waiting, attempt } = last;
-        let outcome = match (waiting.finish(response), &found.credentials) {
+    async fn scram_final(&mut self, last: ScramFinal, response: &[u8]) -> Result<SaslStep, LoginError> {
+        let ScramFinal { user, authzid, found, waiting, permit } = last;
+        let checked = match (waiting.finish(response), &found.credentials) {
             (Ok(proof), Some(credentials)) if found.may_act_as(credentials, authzid.as_deref()) => {
-                attempt.succeeded(Instant::now());
-                self.authenticator.open(credentials, Proof::Password, found.seen()).map(|login| (login, proof))
+                self.authenticator.check_restrictions(&credentials.account, None).await.map(|_| (credentials, proof))
             }
             // Malformed data contains no guess, so it does not count as a failure.
             (Err(ScramError::Malformed(what)), _) => Err(LoginError::Malformed(what)),
-            _ => {
-                attempt.failed(Instant::now());
+            _ => Err(LoginError::Refused),
+        };
+        let outcome = match checked {
+            Ok((credentials, proof)) => {
+                let login = self.authenticator.admit(permit, (credentials, found.seen()), (Proof::Password, None));
+                login.map(|login| (login, proof))
+            }
+            Err(LoginError::Refused) => {
+                self.authenticator.count_failure(permit, None).await;
                 Err(LoginError::Refused)
             }
+            Err(error) => Err(error),
         };
         report(self.mechanism.name(), &user, &outcome.as_ref().map(|(login, _)| login.clone()).map_err(Clone::clone));
         let (login, proof) = outcome?;

@@ -75,6 +75,8 @@ pub(super) struct LinkedLogin<'a> {
     pub(super) client: Option<IpAddr>,
     /// The password as it was typed.
     pub(super) password: &'a [u8],
+    /// After `account secure`: only a password that was set later is accepted.
+    pub(super) set_after: Option<UnixMillis>,
 }
 
 impl LinkedLogin<'_> {
@@ -93,6 +95,9 @@ impl LinkedLogin<'_> {
             return Ok(());
         }
         let outcome = match self.logins.sources.client.login_entry(self.source, &self.link.entry).await {
+            Ok(Some(entry)) if self.set_after.is_some_and(|after| entry.password_set <= after) => {
+                return Err(LoginError::Refused);
+            }
             Ok(Some(entry)) => self.ask_source(entry).await,
             Ok(None) if self.link.state == UserState::Missing => return Err(LoginError::Refused),
             // The user may be deleted, or the service account may have lost a permission: neither login nor refusal.

@@ -8,7 +8,7 @@
 //! With a limit per user name alone, anyone could lock out any user; with a limit per address alone, one phone with an
 //! old password could lock out its whole office. So an (address, user) pair that has logged in before has its own
 //! counter instead of those two: attacks from elsewhere or from the same address do not affect it, and guessing with
-//! this pair is limited as usual.
+//! this pair is limited as usual. An address that several accounts use is delayed, but never refused.
 //!
 //! Refused attempts, attempts that fail because of a server error, and those whose client disconnects are not counted.
 //!
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use tokio::time::Instant;
 
-use crate::admission::network_of;
+use crate::{admission::network_of, protection::Familiarity};
 
 const COUNTERS_MAX: usize = 100_000;
 /// Failures without delay: users mistype.
@@ -111,7 +111,7 @@ impl Throttle {
     /// shared by many users.
     pub(crate) fn begin(
         self: &Arc<Self>,
-        address: Option<IpAddr>,
+        (address, familiarity): (Option<IpAddr>, Familiarity),
         subject: Subject,
         now: Instant,
     ) -> Result<Attempt, Duration> {
@@ -119,6 +119,7 @@ impl Throttle {
         let pair = Key::Pair(network, subject);
         let keys = match (self.counters.get(&pair), address) {
             (Some(known), _) => vec![(pair, known)],
+            _ if familiarity == Familiarity::Known => vec![self.counter(pair, now)],
             (None, Some(_)) => vec![self.counter(Key::Address(network), now), self.counter(Key::Subject(subject), now)],
             (None, None) => vec![self.counter(Key::Subject(subject), now)],
         };
@@ -127,7 +128,8 @@ impl Throttle {
             let mut counter = counter.lock();
             counter.decay(now, key.limits());
             let refused_for = counter.refused_for(key.limits());
-            if !refused_for.is_zero() {
+            let is_only_slowed = familiarity == Familiarity::Shared && matches!(key, Key::Address(_));
+            if !refused_for.is_zero() && !is_only_slowed {
                 return Err(refused_for);
             }
             wait = wait.max(counter.wait());
@@ -184,13 +186,13 @@ mod tests {
 
     fn fail(throttle: &Arc<Throttle>, address: Option<IpAddr>, subject: Subject, times: usize, now: Instant) {
         for _ in 0..times {
-            throttle.begin(address, subject, now).ok().unwrap().failed(now);
+            throttle.begin((address, Familiarity::New), subject, now).ok().unwrap().failed(now);
         }
     }
 
     fn wait(throttle: &Arc<Throttle>, address: Option<IpAddr>, subject: Subject, now: Instant) -> Result<u64, u64> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap();
-        throttle.begin(address, subject, now).map(|attempt| millis(attempt.wait)).map_err(millis)
+        throttle.begin((address, Familiarity::New), subject, now).map(|attempt| millis(attempt.wait)).map_err(millis)
     }
 
     #[test]
@@ -226,9 +228,18 @@ mod tests {
     }
 
     #[test]
+    fn shared_address_is_only_delayed_and_pair_of_another_gateway_is_known() {
+        let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
+        (0..50).for_each(|user| fail(&throttle, ip(1), [user; 16], 1, now));
+        let wait = |familiarity| throttle.begin((ip(1), familiarity), BOB, now).ok().map(|attempt| attempt.wait);
+        let waits = [Familiarity::New, Familiarity::Shared, Familiarity::Known].map(wait);
+        assert_eq!(waits, [None, Some(DELAY_MAX), Some(Duration::ZERO)]);
+    }
+
+    #[test]
     fn known_pair_is_not_affected_by_failures_of_others() {
         let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
-        throttle.begin(ip(1), ANN, now).ok().unwrap().succeeded(now);
+        throttle.begin((ip(1), Familiarity::New), ANN, now).ok().unwrap().succeeded(now);
         for last in 10..60 {
             fail(&throttle, ip(last), ANN, 2, now);
         }
@@ -241,7 +252,8 @@ mod tests {
     #[test]
     fn pending_attempts_count_towards_limit_of_user() {
         let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
-        let under_way: Vec<_> = (0..100).map(|last| throttle.begin(ip(last), ANN, now).ok().unwrap()).collect();
+        let under_way: Vec<_> =
+            (0..100).map(|last| throttle.begin((ip(last), Familiarity::New), ANN, now).ok().unwrap()).collect();
         assert!(wait(&throttle, ip(200), ANN, now).is_err());
         drop(under_way);
         assert_eq!(wait(&throttle, ip(200), ANN, now), Ok(0));

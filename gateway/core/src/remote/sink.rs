@@ -5,7 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use securanet_model::{StoreError, content::Ingested};
+use securanet_model::{
+    StoreError,
+    content::{HeaderChange, Ingested},
+};
 use securanet_wire::{
     content::{self, PutAnswer, PutStep},
     proto::{PutFrame, PutReply},
@@ -138,9 +141,12 @@ impl RemoteSink {
         Ok(())
     }
 
-    async fn end(&mut self) -> Result<Ingested, StoreError> {
+    async fn end(&mut self, changes: Vec<HeaderChange>) -> Result<Ingested, StoreError> {
         if !self.gathered.is_empty() {
             self.send_gathered().await?;
+        }
+        if !changes.is_empty() {
+            self.send(PutStep::HeaderChanges(changes)).await?;
         }
         let end = PutStep::End(self.sent_bytes);
         self.send(end).await?;
@@ -162,8 +168,17 @@ impl ContentSink for RemoteSink {
         )
     }
 
-    fn finish(mut self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
-        Box::pin(async move { self.end().await.inspect_err(|why| note_refusal(&self.node, &self.transfer, why)) })
+    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
+        self.finish_with(Vec::new())
+    }
+
+    fn finish_with(
+        mut self: Box<Self>,
+        changes: Vec<HeaderChange>,
+    ) -> BoxFuture<'static, Result<Ingested, StoreError>> {
+        Box::pin(
+            async move { self.end(changes).await.inspect_err(|why| note_refusal(&self.node, &self.transfer, why)) },
+        )
     }
 }
 

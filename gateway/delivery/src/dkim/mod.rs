@@ -1,8 +1,10 @@
 //! DKIM signing (RFC 6376, RFC 8463), after all conversions, so that nothing changes after signing.
 //!
 //! It reads an [`Outgoing`] once: the header is buffered (512 KiB at most), the body is hashed. Each active key of the
-//! author's domain signs, RSA as well as Ed25519. Verification is not part of this module.
+//! author's domain signs, RSA as well as Ed25519. Forwarded mail gets an ARC seal. Verification is not part of this
+//! module.
 
+mod arc;
 mod canonical;
 pub(crate) mod fuzz;
 mod header;
@@ -78,8 +80,22 @@ impl Opened {
         header::author_domain(&self.header)
     }
 
-    /// Reads the rest of the message and returns the signatures.
-    async fn sign(mut self, keys: &[Arc<DomainKey>]) -> Result<Vec<u8>, SignError> {
+    /// Whether a field can be added: there is none with this name, and no signature forbids one.
+    fn lacks(&self, name: &str) -> bool {
+        let is_it = |other: &[u8]| other.trim_ascii().eq_ignore_ascii_case(name.as_bytes());
+        !fields(&self.header).iter().any(|field| {
+            let signed = arc::tag(field, "h").filter(|_| field.name.eq_ignore_ascii_case(b"dkim-signature"));
+            is_it(field.name) || signed.is_some_and(|names| names.split(':').any(|other| is_it(other.as_bytes())))
+        })
+    }
+
+    /// Reads the rest of the message and returns the signatures. `seal`: the key for ARC, our fields with the results, and
+    /// the time of receipt in seconds.
+    async fn sign(
+        mut self,
+        keys: &[Arc<DomainKey>],
+        seal: Option<(&DomainKey, &str, u64)>,
+    ) -> Result<Vec<u8>, SignError> {
         if self.header.len() > HEADER_BYTES_MAX {
             return Err(SignError::HeaderTooLong);
         }
@@ -91,7 +107,7 @@ impl Opened {
         }
         let fields = fields(&self.header);
         let signing = Signing::new(&fields, body.finish().as_ref());
-        let mut out = Vec::new();
+        let mut out = seal.map_or(Ok(Vec::new()), |(key, own, seconds)| arc::seal(&signing, key, own, seconds))?;
         for key in keys {
             out.extend(signing.field(key)?);
         }
@@ -105,5 +121,5 @@ impl Opened {
 /// # Errors
 /// [`SignError`].
 pub async fn sign(outgoing: Outgoing, keys: &[Arc<DomainKey>]) -> Result<Vec<u8>, SignError> {
-    open(outgoing).await?.sign(keys).await
+    open(outgoing).await?.sign(keys, None).await
 }

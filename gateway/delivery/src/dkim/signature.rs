@@ -60,7 +60,7 @@ pub struct DomainKey {
 
 /// The data that all signatures of a message share.
 pub(super) struct Signing<'h> {
-    fields: &'h [Field<'h>],
+    pub(super) fields: &'h [Field<'h>],
     body_hash: String,
     /// Names in the order of `h=`.
     names: Vec<&'static str>,
@@ -76,23 +76,19 @@ impl<'h> Signing<'h> {
 
     /// The complete field with its CRLF.
     pub(super) fn field(&self, key: &DomainKey) -> Result<Vec<u8>, KeyError> {
-        let mut value = Folded::new("DKIM-Signature:");
-        value.tag(&format!("v=1; a={};", key.key.algorithm()));
+        self.field_as(("DKIM-Signature", "v=1;"), key)
+    }
+
+    /// The same with another name and other first tags.
+    pub(super) fn field_as(&self, (name, first): (&str, &str), key: &DomainKey) -> Result<Vec<u8>, KeyError> {
+        let mut value = Folded::new(&format!("{name}:"));
+        value.tag(&format!("{first} a={};", key.key.algorithm()));
         value.tag("c=relaxed/relaxed;");
         value.tag(&format!("d={};", key.domain));
         value.tag(&format!("s={};", key.selector));
         value.list("h=", &self.names);
         value.tag(&format!("bh={};", self.body_hash));
-        value.tag("b=");
-        let unsigned = value.text;
-        let signature = key.key.sign(&signed_bytes(self.fields, &self.names, &unsigned))?;
-        let mut text = unsigned.into_bytes();
-        for chunk in STANDARD.encode(signature).as_bytes().chunks(LINE_COLUMNS) {
-            text.extend_from_slice(b"\r\n ");
-            text.extend_from_slice(chunk);
-        }
-        text.extend_from_slice(b"\r\n");
-        Ok(text)
+        value.sign(key, signed_bytes(self.fields, &self.names, ""))
     }
 }
 
@@ -110,23 +106,41 @@ pub(super) fn signed_bytes(fields: &[Field<'_>], names: &[&str], unsigned: &str)
             out.extend_from_slice(b"\r\n");
         }
     }
-    let (name, value) = unsigned.split_once(':').unwrap_or((unsigned, ""));
-    canonical::field(name.as_bytes(), value.as_bytes(), &mut out);
+    append_unsigned(unsigned, &mut out);
     out
 }
 
+fn append_unsigned(field: &str, out: &mut Vec<u8>) {
+    if let Some((name, value)) = field.split_once(':') {
+        canonical::field(name.as_bytes(), value.as_bytes(), out);
+    }
+}
+
 /// A field whose value is folded between tags.
-struct Folded {
+pub(super) struct Folded {
     text: String,
     column: usize,
 }
 
 impl Folded {
-    fn new(name: &str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         Self { text: name.to_owned(), column: name.len() }
     }
 
-    fn tag(&mut self, tag: &str) {
+    /// The complete field with `b=`, which signs `covered` and the field itself.
+    pub(super) fn sign(mut self, key: &DomainKey, mut covered: Vec<u8>) -> Result<Vec<u8>, KeyError> {
+        self.tag("b=");
+        append_unsigned(&self.text, &mut covered);
+        let mut text = self.text.into_bytes();
+        for chunk in STANDARD.encode(key.key.sign(&covered)?).as_bytes().chunks(LINE_COLUMNS) {
+            text.extend_from_slice(b"\r\n ");
+            text.extend_from_slice(chunk);
+        }
+        text.extend_from_slice(b"\r\n");
+        Ok(text)
+    }
+
+    pub(super) fn tag(&mut self, tag: &str) {
         if self.column + 1 + tag.len() > LINE_COLUMNS {
             self.text.push_str("\r\n");
             self.column = 0;

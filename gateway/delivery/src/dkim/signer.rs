@@ -16,7 +16,7 @@ use securanet_gateway::{
     model::{
         DomainName, ReversePath, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
-        dkim::{DkimKey, DkimState},
+        dkim::{DkimAlgorithm, DkimKey, DkimState},
         outbound::{ItemView, Origin},
         request::Topic,
     },
@@ -80,7 +80,19 @@ impl Signer {
         content: &Arc<dyn Content>,
         plan: &Arc<Plan>,
     ) -> Result<Vec<u8>, StoreError> {
-        match self.signed(item, content, plan).await {
+        self.front(item, (content, plan), ("", "")).await
+    }
+
+    /// The same after an ARC set, if the item is forwarded with its `results`. `unsubscribe` follows and is signed, unless
+    /// the message has or forbids such fields.
+    pub(crate) async fn front(
+        &self,
+        item: &ItemView,
+        (content, plan): (&Arc<dyn Content>, &Arc<Plan>),
+        (results, unsubscribe): (&str, &str),
+    ) -> Result<Vec<u8>, StoreError> {
+        match self.signed(item, Outgoing::new(content.clone(), plan.clone(), Vec::new()), (results, unsubscribe)).await
+        {
             Ok(fields) => Ok(fields),
             Err(SignError::Store(error)) => Err(error),
             Err(error @ SignError::Key(_)) => {
@@ -101,13 +113,26 @@ impl Signer {
     async fn signed(
         &self,
         item: &ItemView,
-        content: &Arc<dyn Content>,
-        plan: &Arc<Plan>,
+        outgoing: Outgoing,
+        (results, unsubscribe): (&str, &str),
     ) -> Result<Vec<u8>, SignError> {
-        let opened = open(Outgoing::new(content.clone(), plan.clone(), Vec::new())).await?;
-        let Some(domain) = answerable(item, opened.author_domain()) else { return Ok(Vec::new()) };
-        let keys = self.keys_for(&domain).await?;
-        if keys.is_empty() { Ok(Vec::new()) } else { opened.sign(&keys).await }
+        let mut opened = open(outgoing).await?;
+        let added =
+            if !unsubscribe.is_empty() && opened.lacks("List-Unsubscribe") { unsubscribe.as_bytes() } else { &[] };
+        opened.header.splice(..0, added.iter().copied());
+        let keys = match answerable(item, opened.author_domain()) {
+            Some(domain) => self.keys_for(&domain).await?,
+            None => Keys::default(),
+        };
+        let of_forwarder = match &item.origin {
+            Origin::Forward(by) if !results.is_empty() => self.keys_for(by.domain()).await?,
+            _ => Keys::default(),
+        };
+        // RFC 8617 has only RSA.
+        let sealing = of_forwarder.iter().find(|key| key.key.algorithm() == DkimAlgorithm::RsaSha256);
+        let seal = sealing.map(|key| (&**key, results, item.queued.seconds()));
+        let signatures = if keys.is_empty() && seal.is_none() { Vec::new() } else { opened.sign(&keys, seal).await? };
+        Ok([&signatures, added].concat())
     }
 
     /// Whether mail of a domain is signed.

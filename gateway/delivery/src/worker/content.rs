@@ -9,11 +9,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use securanet_gateway::{
-    model::{GroupId, StoreError, outbound::Origin},
+    model::{StoreError, outbound::Origin},
     store::Content,
 };
 
-use super::{Core, job::Head};
+use super::job::DeliveryJob;
 use crate::{
     client::ByteStream,
     outgoing::{self, Outgoing, Path, Plan, Scan, Unsendable},
@@ -31,6 +31,8 @@ struct Form {
     plan: Arc<Plan>,
     /// Header fields to put before the message, with their CRLFs.
     front: Arc<[u8]>,
+    /// Those among them that depend on the recipient.
+    unsubscribe: String,
 }
 
 /// Why content cannot be sent.
@@ -74,18 +76,23 @@ impl ByteStream for Source {
 ///
 /// # Errors
 /// [`ContentFault`].
-pub(crate) async fn open(core: &Core, group: GroupId, head: &Head, path: Path) -> Result<Source, ContentFault> {
-    let content: Arc<dyn Content> = Arc::from(core.client.store().open_outbound(group, head.view.item).await?);
+pub(crate) async fn open(job: &DeliveryJob, path: Path) -> Result<Source, ContentFault> {
+    let (core, head) = (&job.core, &job.head);
+    let content: Arc<dyn Content> =
+        Arc::from(core.client.store().open_outbound(job.handle.group, head.view.item).await?);
     let prepared = head.prepared.get_or_try_init(|| prepare(&content)).await?;
+    let unsubscribe =
+        head.unsubscribe.as_ref().zip(job.recipients.first()).map(|(list, to)| list.fields(to)).unwrap_or_default();
     let known = prepared.forms.lock().iter().find(|(of, _)| *of == path).map(|(_, form)| form.clone());
     let form = match known {
-        Some(form) => form,
-        None => {
-            let plan = Arc::new(prepared.scan.plan(path)?);
-            let mut front = delivered_to(&head.view.origin, path).into_bytes();
-            front.extend(core.signer.sign(&head.view, &content, &plan).await?);
-            let form = Form { plan, front: front.into() };
-            prepared.forms.lock().push((path, form.clone()));
+        Some(form) if form.unsubscribe == unsubscribe => form,
+        _ => {
+            let plan =
+                known.as_ref().map_or_else(|| prepared.scan.plan(path).map(Arc::new), |form| Ok(form.plan.clone()))?;
+            let mut front = (delivered_to(&head.view.origin, path) + &head.fields).into_bytes();
+            front.extend(core.signer.front(&head.view, (&content, &plan), (&head.fields, &unsubscribe)).await?);
+            let form = Form { plan, front: front.into(), unsubscribe };
+            prepared.forms.lock().extend(known.is_none().then(|| (path, form.clone())));
             form
         }
     };

@@ -61,8 +61,11 @@ impl Delivery<'_> {
             for to in to.chunks(RECIPIENTS_MAX) {
                 let outbound = self.outbound(taken, &ingested, to, found.targets());
                 let acceptance = Acceptance { fan_out: Vec::new(), outbound: vec![outbound] };
-                let command = Command::Outbound(OutboundCommand::Accept(Box::new(acceptance)));
-                match self.commit(self.job.handle.group, command).await? {
+                let command = match self.job.head.fields.as_str() {
+                    "" => OutboundCommand::Accept(Box::new(acceptance)),
+                    fields => OutboundCommand::AcceptWithFields(Box::new(acceptance), fields.to_owned()),
+                };
+                match self.commit(self.job.handle.group, Command::Outbound(command)).await? {
                     Reply::Outbound(OutboundReply::Accepted(_)) => sent = Sent::On,
                     Reply::Outbound(OutboundReply::WindowFull(group)) => return Ok(Sent::Later(window_full(group))),
                     other => return Err(unexpected_reply(&other)),

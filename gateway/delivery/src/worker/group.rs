@@ -337,7 +337,7 @@ impl Group {
         items.sort_unstable();
         items.dedup();
         let read = stream::iter(items).map(|item| async move {
-            let Some(head) = self.core.heads.of(&self.queue, item).await? else { return Ok(None) };
+            let Some(head) = self.core.heads.of(&self.core, &self.queue, item).await? else { return Ok(None) };
             let schedule = self.core.schedules.of(&head.view.origin).await?;
             Ok::<_, StoreError>(Some((item, Known { head, schedule })))
         });
@@ -390,7 +390,9 @@ impl Group {
                 jobs.push((destination, QueuedJob { job, recipients: 0, is_bulk: claim.is_bulk }));
                 jobs.len() - 1
             });
-            open.insert(key, at);
+            if !known.head.unsubscribe.as_ref().is_some_and(|list| list.is_personal(&taken)) {
+                open.insert(key, at);
+            }
             let queued_job = &mut jobs[at].1;
             queued_job.job.recipients.push(taken);
             queued_job.recipients += 1;

@@ -13,7 +13,8 @@ use std::{
 use parking_lot::Mutex;
 use securanet_gateway::model::{
     GroupId, ReversePath, StoreError,
-    outbound::{Attempt, ItemView, Notify, Outcome, RecipientId, Schedule, Settlement, Taken},
+    outbound::{Attempt, ItemView, Notify, Origin, Outcome, RecipientId, Schedule, Settlement, Taken},
+    protection::Activity,
 };
 use tokio::{
     sync::{OnceCell, mpsc},
@@ -22,6 +23,7 @@ use tokio::{
 
 use super::{
     Core, content::Prepared, group::Handle, intents::Intent, lease::Lease, queue::Queue, results::AttemptResult,
+    unsubscribe::Unsubscribe,
 };
 use crate::metric;
 
@@ -35,6 +37,10 @@ const HEADS_MAX: usize = 2000;
 /// Envelope of a queue item, without its recipients.
 pub(crate) struct Head {
     pub(crate) view: ItemView,
+    /// The results of its checks, as header fields.
+    pub(crate) fields: String,
+    /// `Some` if a list forwards it.
+    pub(crate) unsubscribe: Option<Unsubscribe>,
     /// The scan of its content, made at the first attempt.
     pub(crate) prepared: OnceCell<Prepared>,
 }
@@ -134,6 +140,13 @@ impl DeliveryJob {
             answer_is_remote: verdict.answer_is_remote,
         };
         self.log(&taken, &tried);
+        let is_unknown =
+            matches!(tried.status, (5, 1, 1)) || tried.outcome == Outcome::NoSuchDomain && taken.last.is_none();
+        if let (Some(protection), Origin::Account(account), true) =
+            (&self.core.protection, &self.head.view.origin, is_unknown)
+        {
+            protection.note(*account, None, Activity::UnknownRecipients);
+        }
         let schedule = Schedule::clone(&self.schedule);
         let settlement = Settlement { place: taken.place, attempt: taken.attempt, tried, schedule };
         let result = AttemptResult { destination: self.destination.clone(), settlement, needs_follow_up };
@@ -213,13 +226,16 @@ struct Remembered {
 
 impl Heads {
     /// The envelope of an item; `None` if the item no longer exists.
-    pub(crate) async fn of(&self, queue: &Queue, item: u64) -> Result<Option<Arc<Head>>, StoreError> {
+    pub(crate) async fn of(&self, core: &Core, queue: &Queue, item: u64) -> Result<Option<Arc<Head>>, StoreError> {
         let key = (queue.group(), item);
         if let Some(head) = self.memory.lock().heads.get(&key) {
             return Ok(Some(head.clone()));
         }
         let Some(view) = queue.envelope(item).await? else { return Ok(None) };
-        let head = Arc::new(Head { view: *view, prepared: OnceCell::new() });
+        let was_received = matches!(view.origin, Origin::Forward(_) | Origin::Local | Origin::Elsewhere);
+        let fields = if was_received { queue.fields(item).await? } else { String::new() };
+        let unsubscribe = Unsubscribe::of(core, &view.origin).await?;
+        let head = Arc::new(Head { view: *view, fields, unsubscribe, prepared: OnceCell::new() });
         let mut memory = self.memory.lock();
         if memory.heads.insert(key, head.clone()).is_none() {
             memory.order.push_back(key);

@@ -182,7 +182,7 @@ impl Delivery<'_> {
     fn request(&self, taken: &Taken, found: &Found, message: (TenantId, Ingested)) -> Request {
         let accounts: Vec<_> = found.accounts.iter().filter(|account| account.tenant == message.0).cloned().collect();
         let (source, messages) = (Source::Queue { group: self.job.handle.group, place: taken.place }, [message]);
-        let mut copies = Copies::new(source, &self.job.head.view.sender, &messages);
+        let mut copies = Copies::new(source, &self.job.head.view.sender, &messages).with_fields(&self.job.head.fields);
         let all = copies.add(Recipient {
             address: &taken.recipient.address,
             accounts: &accounts,

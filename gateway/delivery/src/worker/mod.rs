@@ -49,6 +49,7 @@ mod settings;
 mod tests;
 mod timers;
 mod tls_optional;
+mod unsubscribe;
 mod uplink;
 
 use std::{sync::Arc, time::Duration};
@@ -63,6 +64,7 @@ use securanet_gateway::{
         directory::{DirectoryAnswer, DirectoryQuery},
         outbound::{ItemView, Origin, Taken, WorkerId},
     },
+    protection::Protection,
     store::BoxFuture,
 };
 use tokio::{
@@ -111,6 +113,9 @@ struct Parts {
     names: ReportNames,
     clock: Clock,
     prefers: Preference,
+    protection: Option<Arc<Protection>>,
+    /// Scheme, host and port of the HTTPS listener.
+    web_origin: Option<String>,
 }
 
 /// Whether this node is preferred for a group's mail.
@@ -127,6 +132,9 @@ pub(crate) struct Core {
     names: ReportNames,
     clock: Clock,
     prefers: Preference,
+    protection: Option<Arc<Protection>>,
+    /// Scheme, host and port of the HTTPS listener.
+    web_origin: Option<String>,
     worker: WorkerId,
     scheduler: Mutex<Scheduler<DeliveryJob, Verdict>>,
     uplink: Mutex<Uplink>,
@@ -159,6 +167,8 @@ impl Worker {
                 names,
                 clock: Arc::new(clock::now),
                 prefers: Arc::new(|_| true),
+                protection: None,
+                web_origin: None,
             },
         }
     }
@@ -167,6 +177,20 @@ impl Worker {
     #[must_use]
     pub fn prefers(mut self, prefers: impl Fn(GroupId) -> bool + Send + Sync + 'static) -> Self {
         self.parts.prefers = Arc::new(prefers);
+        self
+    }
+
+    /// Counts the recipients of accounts that do not exist, as a sign of a break-in.
+    #[must_use]
+    pub fn with_protection(mut self, protection: Arc<Protection>) -> Self {
+        self.parts.protection = Some(protection);
+        self
+    }
+
+    /// Gives members of lists a link to this HTTPS listener, such as `https://mail.example.org`, to unsubscribe.
+    #[must_use]
+    pub fn with_web_origin(mut self, origin: Option<String>) -> Self {
+        self.parts.web_origin = origin;
         self
     }
 
@@ -198,7 +222,7 @@ impl Worker {
 
 impl Core {
     fn new(parts: Parts, shutdown: Shutdown) -> Self {
-        let Parts { client, network, settings, names, clock, prefers } = parts;
+        let Parts { client, network, settings, names, clock, prefers, protection, web_origin } = parts;
         Self {
             scheduler: Mutex::new(Scheduler::new(settings.limits())),
             uplink: Mutex::new(Uplink::new(Instant::now())),
@@ -212,6 +236,8 @@ impl Core {
             names,
             clock,
             prefers,
+            protection,
+            web_origin,
             shutdown,
             work: Notify::new(),
             memory_freed: watch::Sender::new(0),

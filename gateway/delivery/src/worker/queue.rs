@@ -208,6 +208,17 @@ impl Queue {
         }
     }
 
+    /// The header fields with the results of an item's checks.
+    pub(crate) async fn fields(&self, item: u64) -> Result<String, StoreError> {
+        if !self.client.supports_screening(self.group) {
+            return Ok(String::new());
+        }
+        match self.query(OutboundQuery::Fields(item)).await? {
+            OutboundAnswer::Fields(fields) => Ok(fields),
+            other => Err(unexpected_reply(other)),
+        }
+    }
+
     /// An item with its recipients.
     pub(crate) async fn item(&self, item: u64) -> Result<Option<Box<ItemView>>, StoreError> {
         match self.query(OutboundQuery::Item(item)).await? {

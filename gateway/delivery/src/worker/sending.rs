@@ -79,7 +79,7 @@ impl Connection {
         attempt: &mut Attempt,
         left: &mut HashSet<RecipientId>,
     ) -> SendResult {
-        let opening = content::open(&self.core, job.handle.group, &job.head, session.path());
+        let opening = content::open(&job, session.path());
         let mut source = match unless_stopped(&self.core.shutdown, &job.lease, opening).await {
             Some(Ok(source)) => source,
             // Nothing was sent to the host.

@@ -136,7 +136,18 @@ fn worker(store: &Arc<EngineStore>, network: &Arc<FakeNetwork>, settings: Worker
     let names = ReportNames { hostname: "mail.example.org".to_owned() };
     let client = StoreClient::new(store.clone());
     let prefers = Arc::new(|_| true);
-    Worker { parts: Parts { client, network: network.clone(), settings, names, clock, prefers } }
+    Worker {
+        parts: Parts {
+            client,
+            network: network.clone(),
+            settings,
+            names,
+            clock,
+            prefers,
+            protection: None,
+            web_origin: None,
+        },
+    }
 }
 
 fn run(worker: Worker) -> (DrainHandle, JoinHandle<()>) {

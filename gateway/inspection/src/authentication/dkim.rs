@@ -21,9 +21,9 @@ use crate::{
 
 const SIGNATURES_MAX: usize = 10;
 /// Names in `h=`.
-const SIGNED_FIELDS_MAX: usize = 200;
+pub(super) const SIGNED_FIELDS_MAX: usize = 200;
 /// An RSA signature has the size of its key.
-const RSA_BYTES_MIN: usize = 1024 / 8;
+pub(super) const RSA_BYTES_MIN: usize = 1024 / 8;
 
 /// Leaves the signatures to verify in the message, those of the author's domain first. Returns the results of others.
 pub(super) fn prepare(
@@ -40,8 +40,7 @@ pub(super) fn prepare(
     parsed.body_hashes.clear();
     parsed.dkim_headers.retain_mut(|field| {
         let signature = &mut field.header;
-        let hash = message.body_hashes.iter().find(|(form, _)| *form == signature.cb).map(|(_, hash)| hash.clone());
-        let hash = hash.unwrap_or_default();
+        let hash = message.body_hash(signature.cb);
         if let Some(reason) = weakness(signature, &hash) {
             ignored.push(entry(Verdict::Policy, Some(signature)).because(reason));
             return false;
@@ -68,9 +67,13 @@ fn weakness(signature: &Signature, body_hash: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// The public keys for the signatures.
-pub(super) async fn keys(dns: &impl Resolver, parsed: &AuthenticatedMessage<'_>) -> Records {
-    let names = parsed.dkim_headers.iter().map(|field| field.header.domain_key()).collect();
+/// The public keys for the signatures, and for the ARC chain if that is validated.
+pub(super) async fn keys(dns: &impl Resolver, parsed: &AuthenticatedMessage<'_>, has_chain: bool) -> Records {
+    let mut names: Vec<_> = parsed.dkim_headers.iter().map(|field| field.header.domain_key()).collect();
+    if has_chain {
+        names.extend(parsed.as_headers.iter().map(|field| field.header.domain_key()));
+        names.extend(parsed.ams_headers.last().map(|field| field.header.domain_key()));
+    }
     Records::fetch(dns, names, |texts| {
         texts.iter().find_map(|text| DomainKey::parse(text).ok()).map_or(MISSING, Txt::from)
     })
@@ -100,5 +103,8 @@ fn entry_of(output: &DkimOutput<'_>) -> Entry {
 }
 
 fn entry(verdict: Verdict, signature: Option<&Signature>) -> Entry {
-    Entry::new(Method::Dkim, verdict).about("header.d", signature.map_or("", |signature| &signature.d))
+    let mut entry = Entry::new(Method::Dkim, verdict).about("header.d", signature.map_or("", |signature| &signature.d));
+    entry.selector =
+        signature.iter().flat_map(|signature| signature.s.chars()).filter(char::is_ascii_graphic).take(63).collect();
+    entry
 }

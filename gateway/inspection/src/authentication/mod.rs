@@ -1,5 +1,6 @@
-//! DKIM and DMARC with the crate mail-auth, which gets its DNS records from us and never queries by itself.
+//! DKIM, DMARC and ARC with the crate mail-auth, which gets its DNS records from us and never queries by itself.
 
+mod arc;
 mod dkim;
 mod dmarc;
 mod records;
@@ -17,6 +18,19 @@ use crate::{
     results::{Entry, Method, Verdict},
 };
 
+/// The results for a message.
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub(crate) entries: Vec<Entry>,
+    /// The domain in From.
+    pub(crate) author: Option<DomainName>,
+    pub(crate) dmarc: Option<dmarc::Evaluation>,
+    /// The last ARC sealer, if the chain is valid and it has recorded that DMARC passed.
+    pub(crate) sealer: Option<DomainName>,
+    pub(crate) has_list_id: bool,
+    pub(crate) is_too_large: bool,
+}
+
 /// Verifies messages.
 pub(crate) struct Verifier(MessageAuthenticator);
 
@@ -28,27 +42,44 @@ impl Verifier {
         MessageAuthenticator::new(without_servers, options).map(Self).map_err(|error| error.to_string())
     }
 
-    /// The results of SPF, if it is checked, and of DKIM and DMARC. `dns`: for the keys, and for DMARC.
+    /// Checks SPF, unless `spf` has no result, and DKIM, DMARC and ARC. `dns`: for the keys, and for DMARC.
     pub(crate) async fn check(
         &self,
         message: &Message,
         spf: impl Future<Output = Option<Entry>>,
         dns: (&impl Resolver, &impl Resolver),
-    ) -> Vec<Entry> {
+    ) -> Checked {
         if message.is_too_large {
             let unchecked = |method| Entry::new(method, Verdict::TempError).because("header too large");
-            return spf.await.into_iter().chain([Method::Dkim, Method::Dmarc].map(unchecked)).collect();
+            let entries = spf.await.into_iter().chain([Method::Dkim, Method::Dmarc].map(unchecked)).collect();
+            return Checked { entries, is_too_large: true, ..Checked::default() };
         }
         let mut parsed = AuthenticatedMessage::parse_with_opts(&message.header, None, false).unwrap_or_default();
         let author = author(&parsed);
         let ignored = dkim::prepare(&mut parsed, message, author.as_ref());
-        let (spf, keys) = futures::join!(spf, dkim::keys(dns.0, &parsed));
+        let chain = arc::prepare(&mut parsed, message);
+        let (spf, keys) = futures::join!(spf, dkim::keys(dns.0, &parsed, matches!(chain, Ok(true))));
         let outputs = self.0.verify_dkim(Parameters::new(&parsed).with_txt_cache(&keys)).await;
-        let dmarc = match &author {
-            Some(author) => dmarc::check(&self.0, dns.1, (&parsed, author), spf.as_ref(), &outputs).await,
-            None => Some(Entry::new(Method::Dmarc, Verdict::PermError).because("From must have exactly one domain")),
+        let (arc, sealer) = match chain {
+            Ok(true) => {
+                let (arc, sealer) = arc::check(&self.0, &parsed, &keys).await;
+                (Some(arc), sealer)
+            }
+            other => (other.err(), None),
         };
-        spf.into_iter().chain(dkim::entries(&outputs, ignored)).chain(dmarc).collect()
+        let (dmarc, entry) = match &author {
+            Some(author) => {
+                let dmarc = dmarc::check(&self.0, dns.1, (&parsed, author), spf.as_ref(), &outputs).await;
+                let entry = dmarc.as_ref().map(|dmarc| dmarc.entry.clone());
+                (dmarc, entry)
+            }
+            None => {
+                (None, Some(Entry::new(Method::Dmarc, Verdict::PermError).because("From must have exactly one domain")))
+            }
+        };
+        let entries = spf.into_iter().chain(dkim::entries(&outputs, ignored)).chain(entry).chain(arc).collect();
+        let has_list_id = parsed.headers.iter().any(|(name, _)| name.trim_ascii().eq_ignore_ascii_case(b"list-id"));
+        Checked { entries, author, dmarc, sealer, has_list_id, is_too_large: false }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{borrow::Borrow, collections::HashMap, hash::Hash, time::Instant};
 
-use mail_auth::{DnsError, Error, ResolverCache, Txt};
+use mail_auth::{DnsError, Error, ResolverCache, Txt, dmarc::Dmarc};
 
 use crate::Resolver;
 
@@ -33,6 +33,13 @@ impl Records {
             }
         }
         Self(records)
+    }
+
+    /// The domain whose DMARC record this is.
+    pub(super) fn owner_of(&self, record: &Dmarc) -> Option<&str> {
+        let (name, _) =
+            self.0.iter().find(|(_, txt)| matches!(txt, Txt::Dmarc(own) if std::ptr::eq(&**own, record)))?;
+        name.strip_prefix("_dmarc.")?.strip_suffix('.')
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Txt> {

@@ -31,6 +31,12 @@ impl Reply {
         Self { code, status: None, text: text.into() }
     }
 
+    /// The same codes with another text.
+    #[must_use]
+    pub fn with_text(self, text: String) -> Self {
+        Self { text: text.into(), ..self }
+    }
+
     /// The three-digit reply code.
     #[must_use]
     pub const fn code(&self) -> u16 {

@@ -156,16 +156,23 @@ pub(super) struct RequestBuilder<'a> {
 impl RequestBuilder<'_> {
     /// One request for these copies, in as few Accept commands as possible.
     pub(super) fn request(&self, bundle: &[usize]) -> Request {
+        let first =
+            bundle.iter().find(|&&copy| copy >= self.copies.count()).map(|&copy| self.remote_copies(copy).group);
+        let own = self.envelope.outbound_queue.as_ref().map(|outbound_queue| outbound_queue.group);
+        let accept = |(acceptance, copies)| match self.info.outbound_fields {
+            "" => (Command::Outbound(OutboundCommand::Accept(Box::new(acceptance))), copies),
+            fields => {
+                (Command::Outbound(OutboundCommand::AcceptWithFields(Box::new(acceptance), fields.to_owned())), copies)
+            }
+        };
+        let (commands, copies) = self.acceptances(bundle).into_iter().map(accept).unzip();
+        Request { group: own.or(first).unwrap_or(GroupId::DIRECTORY), commands, copies }
+    }
+
+    /// The messages for these copies, each with its copies.
+    pub(super) fn acceptances(&self, bundle: &[usize]) -> Vec<(Acceptance, Vec<usize>)> {
         let (here, remote_copies): (Vec<usize>, Vec<usize>) =
             bundle.iter().partition(|&&copy| copy < self.copies.count());
-        let first = remote_copies.first().map(|&copy| self.remote_copies(copy).group);
-        let group = self
-            .envelope
-            .outbound_queue
-            .as_ref()
-            .map(|outbound_queue| outbound_queue.group)
-            .or(first)
-            .unwrap_or(GroupId::DIRECTORY);
         let mut acceptances = AcceptanceBuilder::default();
         for message @ (tenant, ingested) in self.messages {
             if let Some((fan_out, about)) = self.copies.fan_out(message, &here) {
@@ -177,8 +184,7 @@ impl RequestBuilder<'_> {
                 }
             }
         }
-        let (commands, copies) = acceptances.acceptances.into_iter().unzip();
-        Request { group, commands: commands_of(commands), copies }
+        acceptances.acceptances
     }
 
     fn remote_copies(&self, copy: usize) -> &RemoteCopy {
@@ -276,11 +282,6 @@ impl AcceptanceBuilder {
         let last = self.acceptances.len() - 1;
         &mut self.acceptances[last]
     }
-}
-
-fn commands_of(acceptances: Vec<Acceptance>) -> Vec<Command> {
-    let accept = |acceptance| Command::Outbound(OutboundCommand::Accept(Box::new(acceptance)));
-    acceptances.into_iter().map(accept).collect()
 }
 
 /// Identifies a duplicate submission for these recipients. It uses the sender that the client gave, because an SRS

@@ -11,14 +11,19 @@
 //!
 //! Failures: a stream error ends the session. Nothing is stored of an unfinished transaction.
 
-use std::{net::IpAddr, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::FutureExt;
 use securanet_gateway::{
     clock,
     connection::{Connection, LoginNotifier, Shutdown},
     line::{Line, LineEnding, LineStream, StartTlsError, StreamError},
-    listener::BareNewline,
+    listener::{BareNewline, ListenerSettings},
     login::Login,
     model::sending::CertificateDigest,
     origin::Origin,
@@ -26,7 +31,10 @@ use securanet_gateway::{
 };
 use tokio::time::Instant;
 
-use super::state::{Connected, Greeted, Next, SessionContext, State, Transaction};
+use super::{
+    screening::pause_filters,
+    state::{Connected, Greeted, Next, SessionContext, State, Transaction},
+};
 use crate::{
     envelope::{Accepted, too_many},
     grammar::{
@@ -70,6 +78,9 @@ pub(crate) struct Conversation {
     pub(super) smtp: Arc<Smtp>,
     pub(super) io: LineStream,
     pub(super) peer: IpAddr,
+    /// The client's port, and the address that it connected to.
+    pub(super) ends: (u16, SocketAddr),
+    pub(super) listener: Arc<ListenerSettings>,
     pub(super) bare_newline: BareNewline,
     /// The client is in a trusted network and may authenticate without TLS.
     pub(super) trusted: bool,
@@ -93,6 +104,8 @@ impl Conversation {
             smtp,
             peer: connection.peer.ip(),
             bare_newline: connection.listener.bare_newline_for(connection.peer.ip()),
+            ends: (connection.peer.port(), connection.local),
+            listener: connection.listener,
             trusted: connection.trusted,
             login: None,
             local_user: None,
@@ -177,6 +190,7 @@ impl Conversation {
                 () = ended(self.login.as_ref()) => return Err(self.close_with(&revoked()).await),
                 line = self.io.line(bytes_max, patience) => break line,
                 () = &mut self.draining => {}
+                never = pause_filters(state) => match never {},
             }
         };
         state.waited(begun.elapsed());
@@ -215,6 +229,11 @@ impl Conversation {
                 self.reply_with(&reply).await?;
                 self.count(&reply).await?;
                 Ok(state)
+            }
+            Next::Begin(state, reply) => {
+                let (state, reply) = self.screen_mail(state, reply).await;
+                self.reply_with(&reply).await?;
+                self.count(&reply).await.map(|()| state)
             }
             Next::Authenticate(state, mechanism, initial) => self.authenticate(state, &mechanism, initial).await,
             Next::Admit(state, mail) => self.admit(state, *mail).await,
@@ -256,7 +275,8 @@ impl Conversation {
             Ok(submitter) => {
                 // A device with a relay grant counts as authenticated too.
                 self.login_notifier.logged_in();
-                state.submit(mail, submitter, clock::now())
+                let (state, reply) = state.submit(mail, submitter, clock::now());
+                self.screen_mail(state, reply).await
             }
             Err(not_admitted) => {
                 let reply = match not_admitted {
@@ -320,7 +340,7 @@ impl Conversation {
             Ok(held) => transaction.envelope.held.extend(held),
             Err(reply) => admitted = Err(reply),
         }
-        let (state, reply) = match admitted {
+        let (state, reply) = match self.screen_recipient(&mut transaction.envelope, &rcpt, admitted).await {
             Ok(accepted) => {
                 rcpt.notify = self.smtp.recipients.allowed_notify(rcpt.notify, submitter.as_deref()).await;
                 transaction.admit(rcpt, accepted)

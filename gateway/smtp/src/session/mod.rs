@@ -4,4 +4,5 @@
 mod authentication;
 pub(crate) mod conversation;
 mod reception;
+mod screening;
 pub(crate) mod state;

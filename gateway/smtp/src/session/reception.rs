@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     clock,
-    inspection::{Arrival, Inspection},
+    inspection::{Arrival, Inspection, Stage},
     line::StreamError,
     progress::Progress,
 };
@@ -24,9 +24,10 @@ use crate::{
     envelope::Envelope,
     exchange_fields::ExchangeFields,
     grammar::{ContentScanner, DataFault, Reply, Scan},
-    incoming::{IncomingMessage, IncomingOptions},
+    incoming::{IncomingMessage, IncomingOptions, ReceivedMessage},
     metric,
     plan::MessageInfo,
+    screening::Screening,
     store_error,
     submission::completion::Completion,
     trace::ReceivedField,
@@ -47,8 +48,8 @@ enum DataResult {
 
 impl Conversation {
     /// Handles DATA: sends 354, receives the message, replies.
-    pub(super) async fn receive_data(&mut self, transaction: Transaction) -> Result<State, End> {
-        let mut incoming = self.open(&transaction, ContentScanner::dotted(self.bare_newline)).await;
+    pub(super) async fn receive_data(&mut self, mut transaction: Transaction) -> Result<State, End> {
+        let mut incoming = self.open(&mut transaction, ContentScanner::dotted(self.bare_newline)).await;
         if let Some(reply) = incoming.refused().cloned() {
             self.refuse_data(&reply).await?;
             return Ok(Greeted::idle(transaction.client));
@@ -74,8 +75,8 @@ impl Conversation {
     }
 
     /// Begins a message that is sent with BDAT.
-    pub(super) async fn begin_chunks(&mut self, transaction: Transaction) -> Chunking {
-        let incoming = self.open(&transaction, ContentScanner::counted(self.bare_newline)).await;
+    pub(super) async fn begin_chunks(&mut self, mut transaction: Transaction) -> Chunking {
+        let incoming = self.open(&mut transaction, ContentScanner::counted(self.bare_newline)).await;
         Chunking { transaction, incoming }
     }
 
@@ -131,9 +132,11 @@ impl Conversation {
         Ok(())
     }
 
-    async fn open(&mut self, transaction: &Transaction, scanner: ContentScanner) -> IncomingMessage {
-        let (settings, envelope) = (&self.smtp.settings, &transaction.envelope);
+    async fn open(&mut self, transaction: &mut Transaction, scanner: ContentScanner) -> IncomingMessage {
         let id = securanet_gateway::client::request_id().to_string();
+        let refusal = self.pass(&mut transaction.envelope, Stage::Data(id.clone())).await;
+        let (inspection, filtering) = (self.inspection(transaction, &id).await, transaction.envelope.filtering.take());
+        let (settings, envelope) = (&self.smtp.settings, &transaction.envelope);
         let only = if let [only] = envelope.recipients.as_slice() { Some(&only.rcpt.recipient) } else { None };
         let at = clock::now();
         let submitter = envelope.submitter.as_ref();
@@ -160,9 +163,10 @@ impl Conversation {
         let reaches_exchange = self.smtp.recipients.exchange.as_ref().is_some_and(Coexistence::has_route);
         let options = IncomingOptions {
             exchange_fields: (reaches_exchange && !self.is_exchange()).then(ExchangeFields::default),
-            inspection: self.inspection(transaction, &id),
+            inspection,
+            filtering,
             origin: self.origin(),
-            tenants: &envelope.tenants,
+            tenants: if refusal.is_some() { &[] } else { &envelope.tenants },
             trace,
             size_bytes: envelope.mail.size_bytes,
             bytes_max: settings.message_size_bytes_max,
@@ -171,11 +175,21 @@ impl Conversation {
             id,
             completion,
         };
-        IncomingMessage::open(&self.smtp.store, options).await
+        let mut incoming = IncomingMessage::open(&self.smtp.store, options).await;
+        refusal.into_iter().for_each(|reply| incoming.refuse(reply));
+        incoming
     }
 
-    fn inspection(&self, transaction: &Transaction, id: &str) -> Option<Box<dyn Inspection>> {
-        Some(self.smtp.inspector.as_ref()?.begin(Arrival {
+    async fn inspection(&mut self, transaction: &Transaction, id: &str) -> Option<Box<dyn Inspection>> {
+        let inspector = self.smtp.inspector.as_ref()?;
+        let (settings, gateways) = match &self.smtp.protection {
+            Some(protection) => (protection.settings().await, protection.gateway_names()),
+            None => Default::default(),
+        };
+        Some(inspector.begin(Arrival {
+            settings,
+            gateways,
+            is_submitted: transaction.envelope.submitter.is_some(),
             id: id.to_owned(),
             peer: self.peer,
             helo: transaction.client.name.as_str().to_owned(),
@@ -247,18 +261,33 @@ impl Conversation {
         let Transaction { client, envelope, .. } = transaction;
         let (size_bytes, id) = (incoming.size_bytes(), incoming.id.clone());
         let smtp = Arc::clone(&self.smtp);
-        let commit = Commit { smtp: &smtp, id: &id };
-        let committed = match incoming.finish().await {
+        let (received, commit) = (incoming.finish().await, Commit::new(&smtp, &id));
+        let committed = match received {
             Ok(_) if self.is_revoked() => Committed { replies: commit.to_all(&envelope, revoked()), message_id: None },
-            Ok(received) => {
+            Ok(ReceivedMessage { stored, eight_bit, eight_bit_header, is_redirected, report }) => {
+                let fields = &report.fields;
                 let info = MessageInfo {
                     id: &id,
-                    eight_bit: received.eight_bit,
-                    eight_bit_header: received.eight_bit_header,
-                    is_redirected: received.is_redirected,
-                    fields: &received.report.fields,
+                    eight_bit,
+                    eight_bit_header,
+                    is_redirected,
+                    fields,
+                    ..MessageInfo::default()
                 };
-                commit.run(&envelope, received.sinks, info).await
+                match smtp.protection.as_deref() {
+                    Some(protection) => {
+                        let screening = Screening {
+                            commit: &commit,
+                            protection,
+                            envelope: &envelope,
+                            peer: self.peer,
+                            report: &report,
+                        };
+                        // Idle sessions must stay small.
+                        Box::pin(screening.run(stored, info)).await
+                    }
+                    None => commit.run(&envelope, stored, info).await,
+                }
             }
             Err(reply) => Committed { replies: commit.to_all(&envelope, reply), message_id: None },
         };
@@ -273,7 +302,7 @@ impl Conversation {
         incoming: IncomingMessage,
         fault: DataFault,
     ) -> End {
-        let replies = Commit { smtp: &self.smtp, id: &incoming.id }.to_all(&transaction.envelope, fault.reply());
+        let replies = Commit::new(&self.smtp, &incoming.id).to_all(&transaction.envelope, fault.reply());
         let committed = Committed { replies, message_id: None };
         self.reject_and_close(&transaction.envelope, &committed, incoming).await
     }
@@ -281,7 +310,7 @@ impl Conversation {
     /// Ends the session, because a refused message exceeds the limit for skipping.
     async fn reject_endless(&mut self, transaction: Transaction, incoming: IncomingMessage) -> End {
         let reply = incoming.refused().cloned().unwrap_or_else(store_error::no_commit);
-        let replies = Commit { smtp: &self.smtp, id: &incoming.id }.to_all(&transaction.envelope, reply);
+        let replies = Commit::new(&self.smtp, &incoming.id).to_all(&transaction.envelope, reply);
         let committed = Committed { replies, message_id: None };
         self.reject_and_close(&transaction.envelope, &committed, incoming).await
     }

@@ -83,6 +83,8 @@ pub(crate) struct Chunking {
 pub(crate) enum Next {
     /// Reply, and wait for the next command.
     Reply(State, Reply),
+    /// Pass the new transaction to the filters, then reply.
+    Begin(State, Reply),
     /// Run the authentication exchange (RFC 4954).
     Authenticate(Greeted, String, Option<Secret>),
     /// Check whether the client may use this sender, then call [`Greeted::submit`].
@@ -295,7 +297,7 @@ impl Greeted {
             return Next::Reply(State::Greeted(self), CommandError::UnknownParameter.reply());
         }
         let (state, reply) = self.begin(Envelope::new(mail));
-        Next::Reply(state, reply)
+        Next::Begin(state, reply)
     }
 
     /// Begins a transaction.

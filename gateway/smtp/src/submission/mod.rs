@@ -198,6 +198,6 @@ pub(crate) fn sender_not_allowed(address: impl std::fmt::Display) -> Reply {
     Reply::new(550, (7, 1), format!("Sender address rejected: not authorized to send as {address}"))
 }
 
-fn rate_limited(what: &str) -> Reply {
+pub(crate) fn rate_limited(what: &str) -> Reply {
     Reply::new(450, (7, 1), format!("Error: too many {what} in the last hour, try again later"))
 }

@@ -43,7 +43,9 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    fn url(&self, path: &str) -> String {
+    /// The URL of a path.
+    #[must_use]
+    pub fn url(&self, path: &str) -> String {
         match self.port {
             443 => format!("https://{}{path}", self.host),
             port => format!("https://{}:{port}{path}", self.host),

@@ -64,6 +64,8 @@ impl Taken {
             names: ReportNames { hostname: "mail.example.org".to_owned() },
             clock: self.store.clock(),
             prefers: Arc::new(|_| true),
+            protection: None,
+            web_origin: None,
         };
         intents::run(Arc::new(Core::new(parts, shutdown)), IntentWriter::new(self.queue.clone(), dots)).await;
         self.store.commands() - before

@@ -1,0 +1,110 @@
+//! Holds and releases the outbound mail of an account that seems to be compromised.
+
+use securanet_model::{
+    Answer, Command, Freshness, Query, Reply, StoreError, UnixMillis,
+    directory::Account,
+    outbound::{
+        Action, Filter, ItemView, Origin, OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply, RecipientId,
+    },
+    protection::{Measure, ProtectionCommand},
+};
+
+use crate::{
+    client::{StoreClient, unexpected},
+    clock, metric,
+    notice::Notice,
+};
+
+/// Recipients of one command.
+const OPERATE_MAX: usize = 1000;
+
+/// Takes a measure. Each step can be repeated, and the last one records it, so another gateway completes it after a crash.
+pub(super) async fn take(
+    client: &StoreClient,
+    account: &Account,
+    (measure, sign): (Measure, &str),
+    cleared: UnixMillis,
+) -> Result<(), StoreError> {
+    let address = &account.address;
+    if measure != Measure::Notify {
+        hold_new_mail(client, account, true).await?;
+        operate(client, account, &Action::Hold).await?;
+    }
+    let (name, effect) = match measure {
+        Measure::Notify => ("notify", "Its mail is still sent."),
+        Measure::Hold => ("hold", "Its mail to other domains is held. It can still read and receive mail."),
+        Measure::Block => ("block", "Its mail to other domains is held, and its logins are refused."),
+    };
+    let notice = Notice {
+        id: format!("suspicion {} {cleared} {}", account.id, clock::now().seconds() / 86_400),
+        domain: address.domain().clone(),
+        subject: "An account may be compromised",
+        text: format!(
+            "The account {address} may be used by an intruder:\n{sign}\n\n{effect}\n\n\
+             If this is your account, contact your administrator.\n\n\
+             For administrators: after a break-in, run\n  securanet account secure {address}\n\
+             If the activity is legitimate, run\n  securanet account release {address}\n"
+        ),
+    };
+    notice.send(client, Some(account)).await?;
+    client.directory(ProtectionCommand::Suspect(account.id, measure, sign.to_owned()).into()).await?;
+    metric::suspected(name);
+    tracing::error!(account = %address, sign, measure = name, "account seems compromised; run `securanet account secure` or `release`");
+    Ok(())
+}
+
+/// Sets whether the mail that an account submits from now on is held.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn hold_new_mail(client: &StoreClient, account: &Account, is_held: bool) -> Result<(), StoreError> {
+    let command = Command::Outbound(OutboundCommand::HoldSender(account.id, is_held));
+    client.execute(account.group, vec![command]).await.map(drop)
+}
+
+/// Applies an action to all queued mail of an account; returns the number of changed recipients.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn operate(client: &StoreClient, account: &Account, action: &Action) -> Result<usize, StoreError> {
+    let mut places = Vec::new();
+    visit_mail(client, account, |item| {
+        places.extend(item.recipients.iter().map(|to| RecipientId { item: item.item, position: to.position }));
+    })
+    .await?;
+    let mut changed = 0;
+    for places in places.chunks(OPERATE_MAX) {
+        let operate = OutboundCommand::Operate { places: places.to_vec(), action: action.clone() };
+        match client.execute(account.group, vec![Command::Outbound(operate)]).await?.replies.pop() {
+            Some(Reply::Outbound(OutboundReply::Operated(done))) => {
+                changed += done.iter().filter(|done| **done).count()
+            }
+            other => return Err(unexpected(other)),
+        }
+    }
+    Ok(changed)
+}
+
+/// Calls `each` with the unfinished messages that an account has submitted, newest first.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn visit_mail(
+    client: &StoreClient,
+    account: &Account,
+    mut each: impl FnMut(ItemView),
+) -> Result<(), StoreError> {
+    let mut before = None;
+    loop {
+        let query = Query::Outbound(OutboundQuery::Items { filter: Filter::default(), before, rows_max: 1000 });
+        let (items, next) = match client.store().query(account.group, query, Freshness::Now).await?.answer {
+            Answer::Outbound(OutboundAnswer::Items(items, next)) => (items, next),
+            other => return Err(unexpected(other)),
+        };
+        items.into_iter().filter(|item| item.origin == Origin::Account(account.id)).for_each(&mut each);
+        before = next;
+        if before.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Typed requests for protection and screening. Stores know them from level 6 on.
+
+use securanet_model::{
+    Answer, Command, Freshness, GroupId, Query, Reply, StoreError,
+    directory::{Account, DirectoryAnswer, DirectoryQuery},
+    level::Level,
+    limits::DIRECTORY_LAG_MILLIS,
+    protection::{ProtectionAnswer, ProtectionQuery, Restrictions},
+    screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply},
+};
+
+use crate::client::{StoreClient, unexpected};
+
+impl StoreClient {
+    /// Whether all stores know counters, bans and restrictions.
+    #[must_use]
+    pub fn supports_protection(&self) -> bool {
+        self.supports_screening(GroupId::DIRECTORY)
+    }
+
+    /// Whether a shard knows Junk, the quarantine and header fields of outbound mail.
+    #[must_use]
+    pub fn supports_screening(&self, group: GroupId) -> bool {
+        self.store().level(group) >= Level::SIXTH
+    }
+
+    /// Any query about protection.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn query_protection(
+        &self,
+        query: ProtectionQuery,
+        as_of: Freshness,
+    ) -> Result<ProtectionAnswer, StoreError> {
+        self.require_screening(GroupId::DIRECTORY)?;
+        match self.directory_as(DirectoryQuery::Protection(query), as_of).await? {
+            DirectoryAnswer::Protection(answer) => Ok(*answer),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// The restrictions of an account, at least as recent as its credential version.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn restrictions(&self, account: &Account) -> Result<Restrictions, StoreError> {
+        if !self.supports_protection() {
+            return Ok(Restrictions::default());
+        }
+        for as_of in [Freshness::Within(DIRECTORY_LAG_MILLIS), Freshness::Now] {
+            match self.query_protection(ProtectionQuery::Restrictions(account.id), as_of).await? {
+                ProtectionAnswer::Restrictions(found, version) if version >= account.credential_version => {
+                    return Ok(found);
+                }
+                _ => {}
+            }
+        }
+        Err(unexpected("restrictions that are older than the account"))
+    }
+
+    /// Changes the quarantine, the records or the training jobs of a shard.
+    ///
+    /// # Errors
+    /// [`StoreError`]; a refusal is a reply, not an error.
+    pub async fn screening(&self, group: GroupId, command: ScreeningCommand) -> Result<ScreeningReply, StoreError> {
+        self.require_screening(group)?;
+        match self.execute_one(group, Command::Screening(command)).await?.0 {
+            Reply::Screening(reply) => Ok(reply),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Queries them.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn query_screening(
+        &self,
+        group: GroupId,
+        query: ScreeningQuery,
+        as_of: Freshness,
+    ) -> Result<ScreeningAnswer, StoreError> {
+        self.require_screening(group)?;
+        match self.store().query(group, Query::Screening(query), as_of).await?.answer {
+            Answer::Screening(answer) => Ok(answer),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    fn require_screening(&self, group: GroupId) -> Result<(), StoreError> {
+        let needs_upgrade = || StoreError::NeedsUpgrade { nodes: self.store().levels().outdated().to_vec() };
+        self.supports_screening(group).then_some(()).ok_or_else(needs_upgrade)
+    }
+}

@@ -1,0 +1,70 @@
+//! `List-Unsubscribe` for the external members of distribution lists: a link for one click (RFC 8058), or else the address of
+//! the list's owner.
+
+use securanet_gateway::{
+    model::{
+        Address, Freshness, StoreError,
+        outbound::{Origin, ROUTE_PREFIX, Taken},
+        protection::{ProtectionAnswer, ProtectionQuery},
+    },
+    unsubscribe::{PATH, Tokens},
+};
+
+use super::Core;
+
+/// How the members of one list leave it.
+pub(crate) enum Unsubscribe {
+    /// Each has its own link, and so its own transaction.
+    Link { list: Address, origin: String, tokens: Box<Tokens> },
+    /// The field for all of them.
+    Mail(String),
+}
+
+impl Unsubscribe {
+    /// `None` unless a list forwards the message.
+    pub(super) async fn of(core: &Core, origin: &Origin) -> Result<Option<Self>, StoreError> {
+        let (Origin::Forward(list), true) = (origin, core.client.supports_protection()) else { return Ok(None) };
+        let answer = core.client.query_protection(ProtectionQuery::List(list.clone()), Freshness::Any).await?;
+        let ProtectionAnswer::List(Some((owner, is_managed))) = answer else { return Ok(None) };
+        if let Some(origin) = core.web_origin.clone().filter(|_| !is_managed) {
+            return Ok(Some(Self::Link {
+                list: list.clone(),
+                origin,
+                tokens: Box::new(Tokens::of(&core.client).await?),
+            }));
+        }
+        let to = owner.map_or_else(|| format!("postmaster@{}", list.domain()), |owner| owner.to_string());
+        let (to, list) = (escape(&to), escape(&list.to_string()));
+        Ok(Some(Self::Mail(format!("List-Unsubscribe: <mailto:{to}?subject=unsubscribe%20{list}>\r\n"))))
+    }
+
+    /// Whether a recipient needs a message of its own.
+    pub(super) fn is_personal(&self, to: &Taken) -> bool {
+        matches!(self, Self::Link { .. }) && is_external(to)
+    }
+
+    /// The header fields for a recipient.
+    pub(super) fn fields(&self, to: &Taken) -> String {
+        match (self, to.recipient.address.named()) {
+            (Self::Mail(field), _) if is_external(to) => field.clone(),
+            (Self::Link { list, origin, tokens }, Some(member)) if is_external(to) => format!(
+                "List-Unsubscribe: <{origin}{PATH}{}>\r\nList-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n",
+                tokens.make(list, member)
+            ),
+            _ => String::new(),
+        }
+    }
+}
+
+/// Mail for colleagues on Exchange has a route as its destination.
+fn is_external(to: &Taken) -> bool {
+    !to.recipient.destination.starts_with(ROUTE_PREFIX)
+}
+
+/// RFC 6068 2.
+fn escape(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte);
+    text.bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}

@@ -1,0 +1,136 @@
+//! The client for clamd, the daemon of ClamAV: INSTREAM and VERSION.
+
+use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
+use securanet_gateway::{
+    inspection::{Finding, Rule, one_line},
+    model::policy::filter::{ENCRYPTED_ARCHIVE, MACROS, MALWARE},
+};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+
+use crate::filter::{
+    Outcome,
+    link::{Failure, Link, REPLY_BYTES_MAX, connect},
+};
+
+/// The EICAR test file, backwards, so that scanners do not find it in this program.
+const EICAR_REVERSED: &str = r"*H+H$!ELIF-TSET-SURIVITNA-DRADNATS-RACIE$}7)CC7)^P(45XZP\4[PA@%P!O5X";
+const SIGNATURE_AGE_MAX: SignedDuration = SignedDuration::from_hours(72);
+
+/// The scan of one message.
+pub(crate) struct Clamd {
+    link: Link,
+    name: String,
+}
+
+impl Clamd {
+    pub(crate) async fn begin(mut link: Link, name: &str) -> Result<Self, Failure> {
+        link.write_all(b"zINSTREAM\0").await?;
+        Ok(Self { link, name: name.to_owned() })
+    }
+
+    /// Returns the outcome after the last bytes.
+    pub(crate) async fn write(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Outcome>, Failure> {
+        let length = u32::try_from(bytes.len()).map_err(|error| Failure::Message(error.to_string()))?.to_be_bytes();
+        let chunk: [&[u8]; 2] = if bytes.is_empty() { [&[], &[]] } else { [&length, bytes] };
+        let end: &[u8] = if is_last { &[0; 4] } else { &[] };
+        match self.link.write_all(&[chunk[0], chunk[1], end].concat()).await {
+            Ok(()) if is_last => parse(&reply(&mut self.link).await?, &self.name).map(Some),
+            Ok(()) => Ok(None),
+            // Above its size limit clamd replies and closes the connection. It has not seen the rest, so "OK" is invalid.
+            Err(error) => {
+                let reply = reply(&mut self.link).await.ok();
+                Err(reply.and_then(|reply| parse(&reply, &self.name).err()).unwrap_or_else(|| error.into()))
+            }
+        }
+    }
+}
+
+/// Checks that clamd detects a text; returns a warning if its signatures are old.
+pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<Option<String>, Failure> {
+    let text = text.map_or_else(|| EICAR_REVERSED.chars().rev().collect(), str::to_owned);
+    let outcome = Clamd::begin(connect(address).await?, "").await?.write(text.as_bytes(), true).await?;
+    if outcome.is_none_or(|outcome| outcome.findings.is_empty()) {
+        return Err(Failure::Filter("the test text is not detected: load signatures with freshclam".to_owned()));
+    }
+    let mut link = connect(address).await?;
+    link.write_all(b"zVERSION\0").await?;
+    Ok(outdated(&reply(&mut link).await?, Timestamp::now()))
+}
+
+async fn reply(link: &mut Link) -> Result<String, Failure> {
+    let mut reply = Vec::new();
+    BufReader::new(link.take(REPLY_BYTES_MAX as u64)).read_until(0, &mut reply).await?;
+    match reply.pop() {
+        Some(0) => Ok(String::from_utf8_lossy(&reply).into_owned()),
+        Some(_) => Err(Failure::invalid("it has no end")),
+        None => Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into()),
+    }
+}
+
+pub(crate) fn parse(reply: &str, name: &str) -> Result<Outcome, Failure> {
+    if reply == "stream: OK" {
+        return Ok(Outcome::default());
+    }
+    if reply.contains("size limit exceeded") {
+        return Err(Failure::Message("the message is larger than clamd's StreamMaxLength".to_owned()));
+    }
+    let found = reply.strip_prefix("stream: ").and_then(|rest| rest.strip_suffix(" FOUND"));
+    let found = one_line(found.ok_or_else(|| Failure::invalid(&one_line(reply)))?);
+    let (what, policy) = match &found {
+        found if found.starts_with("Heuristics.Limits.Exceeded") => return Err(Failure::Message(found.clone())),
+        found if found.starts_with("Heuristics.Encrypted") => ("encrypted attachment", &ENCRYPTED_ARCHIVE),
+        found if found.starts_with("Heuristics.OLE2.ContainsMacros") => ("document with macros", &MACROS),
+        _ => ("malware", &MALWARE),
+    };
+    let finding = Finding::new(name, &format!("{what} ({found})"), Rule::Content(policy));
+    Ok(Outcome { findings: vec![Finding { is_abuse: policy.key == MALWARE.key, ..finding }], changes: Vec::new() })
+}
+
+/// The reply to VERSION has a date only if the official signatures are loaded.
+pub(crate) fn outdated(version: &str, now: Timestamp) -> Option<String> {
+    let date = version.splitn(3, '/').nth(2)?.split_whitespace().skip(1).collect::<Vec<_>>().join(" ");
+    let made = DateTime::strptime("%b %d %H:%M:%S %Y", date).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
+    let age = now.duration_since(made);
+    (age > SIGNATURE_AGE_MAX).then(|| format!("its signatures are {} days old: run freshclam", age.as_hours() / 24))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ok_is_clean_and_heuristics_are_no_malware() {
+        for (reply, expected) in [
+            ("stream: OK", "clean"),
+            ("stream: Win.Test\r\n550 FOUND", "filter.malware"),
+            ("stream: Heuristics.Encrypted.Zip FOUND", "filter.encrypted_archive"),
+            ("stream: Heuristics.OLE2.ContainsMacros.VBA FOUND", "filter.macros"),
+            ("stream: Heuristics.Limits.Exceeded.MaxRecursion FOUND", "this message"),
+            ("INSTREAM size limit exceeded. ERROR", "this message"),
+            ("stream: Can't allocate memory ERROR", "the filter"),
+            ("", "the filter"),
+        ] {
+            let found = match parse(reply, "c").map(|mut outcome| outcome.findings.pop()) {
+                Ok(Some(Finding { rule: Rule::Content(policy), result, .. })) if !result.contains('\n') => policy.key,
+                Ok(_) => "clean",
+                Err(Failure::Message(_)) => "this message",
+                Err(Failure::Filter(_)) => "the filter",
+            };
+            assert_eq!(found, expected, "{reply}");
+        }
+    }
+
+    #[test]
+    fn signatures_are_outdated_after_three_days() {
+        let check = |now: &str| outdated("ClamAV 1.4.3/27838/Mon Dec  1 08:27:01 2025", now.parse().unwrap());
+        assert_eq!(check("2025-12-04T08:00:00Z"), None);
+        assert_eq!(check("2025-12-05T09:00:00Z").as_deref(), Some("its signatures are 4 days old: run freshclam"));
+        assert_eq!(outdated("ClamAV 1.4.3", Timestamp::MAX), None);
+    }
+
+    #[test]
+    fn test_file_is_that_of_eicar() {
+        let file: String = EICAR_REVERSED.chars().rev().collect();
+        assert_eq!((file.len(), crc32fast::hash(file.as_bytes())), (68, 0x6851_cf3c));
+    }
+}

@@ -1,0 +1,120 @@
+//! External filters: clamd, rspamd and milters.
+//!
+//! All filters get a message at the same time. A filter that fails, is too slow, or replies without content has not checked
+//! it; that never counts as clean.
+
+mod health;
+pub(crate) mod link;
+mod run;
+mod session;
+mod settings;
+mod training;
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use securanet_dns::Dns;
+use securanet_gateway::{
+    client::StoreClient,
+    inspection::{Filtering, Filters, Finding, Opening, Stage},
+    keyed_semaphore::KeyedSemaphore,
+    model::content::HeaderChange,
+};
+use tokio::{
+    sync::{OnceCell, Semaphore},
+    time::Instant,
+};
+
+pub use self::settings::{FilterKind, FilterSettings, TIMEOUT_MAX, WhenUnavailable};
+use self::{health::Health, session::Session};
+use crate::{relay, resolver::Limited, spf};
+
+/// Connections of a gateway to one filter, and those for one client.
+const CONNECTIONS_MAX: usize = 32;
+const CONNECTIONS_PER_CLIENT_MAX: usize = 16;
+/// Time for the client's reverse DNS.
+const NAME_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The filters of a gateway, in their configured order.
+pub struct FilterChain {
+    filters: Vec<Arc<Filter>>,
+    hostname: Arc<str>,
+    dns: Dns,
+}
+
+struct Filter {
+    settings: FilterSettings,
+    /// The password of rspamd's controller.
+    password: String,
+    connections: Arc<Semaphore>,
+    of_clients: KeyedSemaphore<IpAddr>,
+    health: Health,
+}
+
+/// What a filter says about a message that it has checked.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) findings: Vec<Finding>,
+    pub(crate) changes: Vec<HeaderChange>,
+}
+
+/// A transaction so far.
+pub(crate) struct Transaction {
+    pub(crate) opening: Opening,
+    /// The accepted commands, and the one that is being checked.
+    pub(crate) stages: Vec<Stage>,
+    /// The name of this gateway.
+    pub(crate) hostname: Arc<str>,
+    dns: Dns,
+    client_name: OnceCell<Option<String>>,
+}
+
+impl Transaction {
+    /// The client's name, if forward and reverse DNS agree on it.
+    pub(crate) async fn client_name(&self) -> Option<&str> {
+        let look_up = || async {
+            let address = Some(self.opening.peer.ip()).filter(|address| relay::is_public(*address))?;
+            let dns = Limited::new(&self.dns, Instant::now() + NAME_TIMEOUT);
+            let name = spf::confirmed_names(&dns, address).await.ok()?.into_iter().next()?;
+            Some(name.trim_end_matches('.').to_owned())
+        };
+        self.client_name.get_or_init(look_up).await.as_deref()
+    }
+}
+
+impl FilterChain {
+    /// The filters, each with the password of its controller.
+    #[must_use]
+    pub fn new(filters: Vec<(FilterSettings, String)>, hostname: &str, dns: Dns) -> Self {
+        let filter = |(settings, password)| {
+            let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+            let of_clients = KeyedSemaphore::new(CONNECTIONS_PER_CLIENT_MAX);
+            Arc::new(Filter { settings, password, connections, of_clients, health: Health::default() })
+        };
+        Self { filters: filters.into_iter().map(filter).collect(), hostname: hostname.into(), dns }
+    }
+
+    /// Tests the filters regularly, and trains rspamd; never returns.
+    pub async fn run(&self, client: &StoreClient) {
+        let watching = join_all(self.filters.iter().map(|filter| filter.watch()));
+        futures::join!(watching, training::run(client, &self.filters));
+    }
+
+    /// The problems for `status`.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.filters.iter().flat_map(|filter| filter.problems()).collect()
+    }
+}
+
+impl Filters for FilterChain {
+    fn begin(&self, opening: Opening) -> Option<Box<dyn Filtering>> {
+        let applies = |filter: &&Arc<Filter>| {
+            filter.settings.listeners.is_empty() || filter.settings.listeners.contains(&opening.listener)
+        };
+        let filters: Vec<_> = self.filters.iter().filter(applies).cloned().collect();
+        let (hostname, dns) = (self.hostname.clone(), self.dns.clone());
+        let transaction = Transaction { opening, stages: Vec::new(), hostname, dns, client_name: OnceCell::new() };
+        (!filters.is_empty()).then(|| Box::new(Session::new(filters, transaction)) as Box<dyn Filtering>)
+    }
+}

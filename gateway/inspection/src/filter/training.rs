@@ -1,0 +1,76 @@
+//! Trains rspamd with the messages that users move into Junk and out of it. A job that fails is due again after ten minutes.
+
+use std::{sync::Arc, time::Duration};
+
+use securanet_gateway::{
+    client::StoreClient,
+    clock,
+    model::{
+        Freshness, GroupId, StoreError,
+        directory::{DirectoryAnswer, DirectoryQuery},
+        screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply, Training},
+    },
+    store::Content,
+};
+use tokio::time::{sleep, timeout};
+
+use super::{Filter, link::Failure};
+use crate::{metric, rspamd};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(client: &StoreClient, filters: &[Arc<Filter>]) {
+    let filters: Vec<_> = filters.iter().filter(|filter| filter.settings.controller.is_some()).collect();
+    if filters.is_empty() {
+        return;
+    }
+    loop {
+        sleep(INTERVAL).await;
+        let shards = client.store().levels().groups().len().saturating_sub(1);
+        for group in (1..).take(shards).map(GroupId::new).filter(|group| client.supports_screening(*group)) {
+            if let Err(error) = train_shard(client, group, &filters).await {
+                tracing::info!(%error, %group, "training of the spam filter postponed");
+            }
+        }
+    }
+}
+
+async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filter>]) -> Result<(), StoreError> {
+    let due = client.query_screening(group, ScreeningQuery::TrainingDue(clock::now()), Freshness::Any).await?;
+    if due != ScreeningAnswer::TrainingDue(true) {
+        return Ok(());
+    }
+    let ScreeningReply::Taken(jobs) = client.screening(group, ScreeningCommand::TakeTraining).await? else {
+        return Ok(());
+    };
+    for job in jobs {
+        train(client, (group, job), filters).await?;
+        client.screening(group, ScreeningCommand::SettleTraining(job)).await?;
+    }
+    Ok(())
+}
+
+async fn train(
+    client: &StoreClient,
+    (group, job): (GroupId, Training),
+    filters: &[&Arc<Filter>],
+) -> Result<(), StoreError> {
+    let DirectoryAnswer::Account(Some(account)) = client.look_up(DirectoryQuery::AccountById(job.account.id)).await?
+    else {
+        return Ok(());
+    };
+    let content: Box<dyn Content> = match client.store().open(group, job.account, job.email).await {
+        Err(StoreError::NotFound) => return Ok(()),
+        opened => opened?,
+    };
+    for filter in filters.iter().filter(|filter| filter.settings.covers([account.address.domain()].into_iter())) {
+        let controller = filter.settings.controller.as_deref().unwrap_or_default();
+        let learning = rspamd::learn((controller, &filter.password), job.is_spam, &*content);
+        let learned = timeout(filter.settings.timeout, learning).await;
+        let learned = learned.unwrap_or_else(|_| Err(Failure::Filter("timeout".to_owned())));
+        filter.note_training(learned.as_ref().err().map(|cause| format!("training at {controller} fails: {cause}")));
+        learned.map_err(|cause| StoreError::Unavailable(cause.to_string()))?;
+        metric::trained(&filter.settings.name, job.is_spam);
+    }
+    Ok(())
+}

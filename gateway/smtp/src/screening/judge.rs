@@ -1,0 +1,162 @@
+//! Chooses the action for one copy of a message, from the findings and the policies of its recipient.
+
+use securanet_gateway::{
+    inspection::{Finding, Report, Rule},
+    model::{
+        DomainName,
+        policy::{
+            self, Policy,
+            filter::{
+                BLOCKED_TYPE, BLOCKED_TYPES, EXEMPT_DOMAINS, EXEMPT_NETWORKS, GREYLIST, JUNK_IN_INBOX, SPAM_JUNK_SCORE,
+                SPAM_REJECT_SCORE, TRUSTED_SEALERS,
+            },
+        },
+        screening::{Action, Decision},
+    },
+    protection::{Scopes, Settings},
+};
+
+use crate::grammar::Reply;
+
+/// An action and its cause.
+#[derive(Clone, Debug)]
+pub(crate) struct Verdict {
+    pub(crate) action: Action,
+    pub(crate) finding: Finding,
+    /// The policy or setting that chose the action.
+    pub(crate) policy: &'static str,
+}
+
+impl Verdict {
+    /// The verdict of a filter on a command.
+    pub(crate) fn of_filter(finding: Finding) -> Self {
+        let (action, policy) =
+            if let Rule::Fixed(action, policy) = finding.rule { (action, policy) } else { (Action::Defer, "") };
+        Self { action, finding, policy }
+    }
+
+    /// The reply that defers or rejects.
+    pub(crate) fn reply(&self) -> Reply {
+        let is_permanent = self.action == Action::Reject;
+        match (&self.finding.reply, self.finding.rule) {
+            (Some((code, status, text)), _) if (*code >= 500) == is_permanent => {
+                Reply::new(*code, *status, text.clone())
+            }
+            _ if !is_permanent => Reply::new(451, (7, 1), "Try again later"),
+            (_, Rule::Score(_)) => Reply::new(550, (7, 1), "Message rejected as spam"),
+            _ => Reply::new(550, (7, 1), format!("Message rejected: {}", self.finding.result)),
+        }
+    }
+
+    /// Its entry in the record of a message, without recipients.
+    pub(crate) fn decision(&self) -> Decision {
+        let (check, result, policy) = (self.finding.check.clone(), self.finding.result.clone(), self.policy.to_owned());
+        Decision { action: self.action, check, result, policy, recipients: Vec::new(), count: 0 }
+    }
+}
+
+/// What happens to a copy.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ruling {
+    /// `Some` if its recipient rejects the message.
+    pub(super) rejection: Option<Verdict>,
+    /// The verdict if the message is not rejected, because another recipient accepts it; `None`: it is delivered.
+    pub(super) otherwise: Option<Verdict>,
+}
+
+/// The findings of one message.
+pub(super) struct Judge<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) report: &'a Report,
+    pub(super) is_submitted: bool,
+}
+
+impl Judge<'_> {
+    /// `known_millis`: for how long mail of this sender for this recipient has been tried.
+    pub(super) fn ruling(&self, scopes: Scopes, known_millis: impl FnOnce() -> u64) -> Ruling {
+        let own = [self.blocked_type(scopes), self.greylisting(scopes, known_millis)];
+        let mut ruling = Ruling::default();
+        for finding in self.report.findings.iter().chain(own.iter().flatten()) {
+            let (action, policy) = self.action(finding, scopes);
+            let verdict = |action, policy| Some(Verdict { action, finding: finding.clone(), policy });
+            if action == Action::Reject && ruling.rejection.is_none() {
+                ruling.rejection = verdict(action, policy);
+            }
+            let (action, policy) = match (action, finding.rule) {
+                (Action::Reject, Rule::Content(_) | Rule::Fixed(..)) => (Action::Quarantine, policy),
+                (Action::Reject | Action::Junk, _) if self.settings.value(&JUNK_IN_INBOX, scopes) == "true" => {
+                    (Action::Mark, JUNK_IN_INBOX.key)
+                }
+                (Action::Reject, _) => (Action::Junk, policy),
+                _ => (action, policy),
+            };
+            if action > ruling.otherwise.as_ref().map_or(Action::Deliver, |verdict| verdict.action) {
+                ruling.otherwise = verdict(action, policy);
+            }
+        }
+        ruling
+    }
+
+    fn action(&self, finding: &Finding, scopes: Scopes) -> (Action, &'static str) {
+        let of = |policy: &Policy| {
+            (Action::parse(self.settings.value(policy, scopes)).unwrap_or(Action::Deliver), policy.key)
+        };
+        let (action, policy) = match finding.rule {
+            Rule::Fixed(action, setting) => return (action, setting),
+            Rule::Authentication(_) if self.is_exempt(scopes) => return (Action::Deliver, ""),
+            Rule::Authentication(policy) | Rule::Content(policy) => of(policy),
+            Rule::Score(score) => {
+                let score = u64::try_from(score.saturating_add(self.report.score)).unwrap_or(0);
+                let steps = [(Action::Reject, &SPAM_REJECT_SCORE), (Action::Junk, &SPAM_JUNK_SCORE)];
+                let reached = steps
+                    .into_iter()
+                    .find(|(_, policy)| (1..=score / 100).contains(&self.settings.number(policy, scopes)));
+                reached.map_or((Action::Deliver, ""), |(action, policy)| (action, policy.key))
+            }
+        };
+        match action {
+            // Its author learns the reason at once, and other servers have no Junk of ours.
+            Action::Quarantine if self.is_submitted => (Action::Reject, policy),
+            Action::Mark | Action::Junk if self.is_submitted => (Action::Deliver, policy),
+            _ => (action, policy),
+        }
+    }
+
+    fn is_exempt(&self, scopes: Scopes) -> bool {
+        let Some(outsider) = &self.report.outsider else { return true };
+        let lists = |policy, name: Option<&DomainName>| {
+            let is_within = |listed: &DomainName| {
+                let rest = name.and_then(|name| name.as_str().strip_suffix(listed.as_str()));
+                rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+            };
+            policy::domains_of(self.settings.value(policy, scopes)).iter().flatten().any(is_within)
+        };
+        let networks = policy::networks_of(self.settings.value(&EXEMPT_NETWORKS, scopes)).unwrap_or_default();
+        networks.iter().any(|network| network.to_canonical().contains(outsider.address))
+            || lists(&EXEMPT_DOMAINS, outsider.author.as_ref())
+            || lists(&TRUSTED_SEALERS, outsider.sealer.as_ref())
+    }
+
+    fn blocked_type(&self, scopes: Scopes) -> Option<Finding> {
+        let blocked =
+            policy::extensions_of(self.settings.value(&BLOCKED_TYPES, scopes)).filter(|types| !types.is_empty())?;
+        let found = blocked.iter().find(|kind| self.report.attachment_types.contains(*kind));
+        let result = found.map(|kind| format!("attachment of the blocked type {kind}"));
+        let result =
+            result.or_else(|| Some(format!("attachments not checked: {}", self.report.attachments_unchecked?)))?;
+        Some(Finding::new("attachments", &result, Rule::Content(&BLOCKED_TYPE)))
+    }
+
+    fn greylisting(&self, scopes: Scopes, known_millis: impl FnOnce() -> u64) -> Option<Finding> {
+        self.report.outsider.as_ref().filter(|outsider| outsider.is_unidentified)?;
+        let seconds = policy::seconds_of(self.settings.value(&GREYLIST, scopes))?.pop()?;
+        (!self.is_exempt(scopes) && known_millis() < u64::from(seconds) * 1000).then(|| Finding {
+            reply: Some((451, (7, 1), "Greylisted, try again later".to_owned())),
+            ..Finding::new(
+                "greylisting",
+                "new client without reverse DNS, SPF or DKIM",
+                Rule::Fixed(Action::Defer, GREYLIST.key),
+            )
+        })
+    }
+}

@@ -1,0 +1,121 @@
+//! Passes MAIL, RCPT and DATA to the filters, and counts submitted mail against the limits of all gateways.
+
+use std::{net::SocketAddr, time::Duration};
+
+use securanet_gateway::{
+    client::request_id,
+    inspection::{Opening, Stage},
+    model::protection::Activity,
+};
+
+use super::{
+    conversation::Conversation,
+    state::{Greeted, State},
+};
+use crate::{
+    envelope::{Accepted, Envelope},
+    grammar::{ForwardPath, RcptTo, Reply},
+    screening::{self, judge::Verdict},
+    submission::rate_limited,
+};
+
+/// A client that takes longer for a command keeps no connection to a milter: there are only a few.
+const FILTER_PATIENCE: Duration = Duration::from_secs(2);
+
+impl Conversation {
+    /// Checks a transaction that MAIL has begun; a refusal ends it.
+    pub(super) async fn screen_mail(&mut self, state: State, reply: Reply) -> (State, Reply) {
+        let State::Transaction(mut transaction) = state else { return (state, reply) };
+        let (envelope, helo) = (&mut transaction.envelope, transaction.client.name.as_str());
+        envelope.filtering = self.smtp.filters.as_ref().and_then(|filters| {
+            filters.begin(Opening {
+                listener: self.listener.name.clone(),
+                peer: SocketAddr::new(self.peer, self.ends.0),
+                local: self.ends.1,
+                helo: helo.to_owned(),
+                tls: self.io.tls().map(|tls| (tls.version.to_owned(), tls.cipher.clone())),
+                sender: envelope.mail.sender.clone(),
+                user: envelope.submitter.as_ref().map(|by| (by.address().to_string(), by.address().domain().clone())),
+            })
+        });
+        let refusal = match self.admit_activity(envelope, Activity::Messages).await {
+            true => self.pass(envelope, Stage::Mail).await,
+            false => Some(rate_limited("messages")),
+        };
+        match refusal {
+            Some(refusal) => (Greeted::idle(transaction.client), refusal),
+            None => (State::Transaction(transaction), reply),
+        }
+    }
+
+    /// Checks a recipient after it was resolved.
+    pub(super) async fn screen_recipient(
+        &mut self,
+        envelope: &mut Envelope,
+        rcpt: &RcptTo,
+        admitted: Result<Accepted, Reply>,
+    ) -> Result<Accepted, Reply> {
+        let accepted = admitted.inspect_err(|reply| {
+            if reply.status() == "5.1.1" {
+                self.note(envelope, Activity::UnknownRecipients);
+            }
+        })?;
+        if !self.admit_activity(envelope, Activity::Recipients).await {
+            return Err(rate_limited("recipients"));
+        }
+        if envelope.filtering.is_some() {
+            let domain =
+                if let ForwardPath::Address(address) = &rcpt.recipient { Some(address.domain().clone()) } else { None };
+            let stage = Stage::Recipient(rcpt.recipient.to_string(), domain);
+            self.pass(envelope, stage).await.map_or(Ok(()), Err)?;
+        }
+        if matches!(accepted, Accepted::Remote { .. }) {
+            self.note(envelope, Activity::ExternalRecipients);
+        }
+        Ok(accepted)
+    }
+
+    /// Passes a command to the filters; returns the reply if one refuses it.
+    pub(super) async fn pass(&mut self, envelope: &mut Envelope, stage: Stage) -> Option<Reply> {
+        let verdict = Verdict::of_filter(envelope.filtering.as_mut()?.stage(stage.clone()).await?);
+        let all = || envelope.recipients.iter().map(|recipient| recipient.rcpt.recipient.to_string()).collect();
+        let (id, to) = match stage {
+            Stage::Mail => (request_id().to_string(), Vec::new()),
+            Stage::Recipient(address, _) => (request_id().to_string(), vec![address]),
+            Stage::Data(id) => (id, all()),
+        };
+        let reply = verdict.reply();
+        // Without a Message-ID, only this id finds the record.
+        let reply = reply.clone().with_text(format!("{} (id {id})", reply.text()));
+        self.smtp
+            .protection
+            .as_ref()
+            .inspect(|one| one.record(screening::record_of(&verdict, id, envelope, (self.peer, to))));
+        Some(reply)
+    }
+
+    async fn admit_activity(&mut self, envelope: &Envelope, activity: Activity) -> bool {
+        match (&self.smtp.protection, envelope.submitter.as_ref().and_then(|submitter| submitter.account())) {
+            (Some(protection), Some(account)) => protection.admit(account.id, account.domain, activity).await,
+            _ => true,
+        }
+    }
+
+    fn note(&self, envelope: &Envelope, activity: Activity) {
+        let account = envelope.submitter.as_ref().and_then(|submitter| submitter.account());
+        if let (Some(protection), Some(account)) = (&self.smtp.protection, account) {
+            protection.note(account.id, Some(account.domain), activity);
+        }
+    }
+}
+
+/// Frees the connections to milters once the client has been slow; never returns.
+pub(super) async fn pause_filters(state: &mut State) -> std::convert::Infallible {
+    if let State::Transaction(transaction) = state
+        && let Some(filtering) = &mut transaction.envelope.filtering
+    {
+        tokio::time::sleep(FILTER_PATIENCE).await;
+        filtering.pause();
+    }
+    std::future::pending().await
+}

@@ -65,6 +65,22 @@ groups:
           summary: "{{ $labels.instance }} accepts mail without checks of SPF, DKIM and DMARC: no DNS resolver responds"
           action: "Restore the resolver, or add another one to `delivery.dns.servers`."
           runbook: authentication.md#dns-outages
+      - alert: SecuranetFilterDown
+        expr: max by (instance, filter) (securanet_filter_down) == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: filter {{ $labels.filter }} does not work; mail is deferred or accepted unchecked"
+          action: "`securanet status` on that gateway names the cause."
+          runbook: filters.md#failures
+      - alert: SecuranetAccountSuspected
+        expr: sum by (instance) (increase(securanet_accounts_suspected_total[30m])) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has found an account that seems compromised"
+          action: "`securanet status` names it. Run `securanet account secure` or `securanet account release`."
+          runbook: break_ins.md#compromised-accounts
       - alert: SecuranetSourceFailing
         expr: max by (instance, source) (securanet_source_failing) == 1
         for: 5m

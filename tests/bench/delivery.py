@@ -72,7 +72,7 @@ def empty_bytes(server):
 def measure(server, kib, connections, count, corpus, load, empty):
     server.start(USERS)
     cpu = server.cpu_seconds()
-    words = [load, f"127.0.0.1:{server.smtp}", str(connections), str(count), str(kib * 1024), corpus,
+    words = [load, f"{server.smtp_host}:{server.smtp}", str(connections), str(count), str(kib * 1024), corpus,
              f"user{{}}@{servers.DOMAIN}:{len(USERS)}", "0"]
     began = time.monotonic()
     done = subprocess.run(["taskset", "-c", GENERATOR_CORE, *words], capture_output=True, text=True, check=False)

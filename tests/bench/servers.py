@@ -98,6 +98,8 @@ def imap_count(port, users, password):
 class Server:
     """Starts and stops the processes of a server; they are ended by their ids."""
 
+    smtp_host = "127.0.0.1"
+
     def __init__(self, folder):
         self.folder = folder
         self.children = []

@@ -2,19 +2,42 @@
 
 suite                                   prints the RFC 7208 test suite as JSON
 sign KEY DOMAIN SELECTOR ALGORITHM FORM [l]   signs the message on standard input with dkimpy
+seal KEY DOMAIN                         adds an ARC set with the selector `rsa`
+verify RECORDS, verify-arc RECORDS      prints the result for DKIM or ARC; RECORDS are lines of a zone file
 """
 
 import gzip
 import json
+import re
 import sys
 
 root, command, *words = sys.argv[1:]
 sys.path.insert(0, f"{root}/usr/lib/python3/dist-packages")
+sys.path.append(f"{root}/../filters/usr/lib/python3/dist-packages")
 if command == "suite":
     import yaml
 
     with gzip.open(f"{root}/usr/share/doc/python3-spf/rfc7208-tests.yml.gz") as file:
         json.dump(list(yaml.safe_load_all(file)), sys.stdout)
+elif command == "seal":
+    import dkim
+
+    message, domain = sys.stdin.buffer.read(), words[1].encode()
+    with open(words[0], "rb") as file:
+        sys.stdout.buffer.write(b"".join(dkim.arc_sign(message, b"rsa", domain, file.read(), domain)) + message)
+elif command.startswith("verify"):
+    import dkim
+
+    def look_up(name, timeout=None):
+        names = (name.decode(), name.decode().removesuffix(".example."))
+        lines = (line for line in words[0].splitlines() if line.split(" ")[0] in names)
+        return "".join(re.findall('"([^"]*)"', next(lines, ""))).encode()
+
+    message = sys.stdin.buffer.read()
+    if command == "verify":
+        print("pass" if dkim.verify(message, dnsfunc=look_up) else "fail", end="")
+    else:
+        print(dkim.arc_verify(message, dnsfunc=look_up)[0].decode(), end="")
 else:
     import dkim
 

@@ -10,6 +10,7 @@ pub mod contacts;
 pub mod container;
 pub mod dialogue;
 pub mod figures;
+pub mod filters;
 pub mod flag_changes;
 pub mod growth;
 pub mod imap;

@@ -109,13 +109,13 @@ pub enum Signed {
 }
 
 /// A server process, which ends with the test, and its folder.
-struct Running {
-    child: Child,
+pub(crate) struct Running {
+    pub(crate) child: Child,
     folder: TempDir,
 }
 
 impl Running {
-    fn start(script: &str, folder: TempDir, words: &[&str]) -> Self {
+    pub(crate) fn start(script: &str, folder: TempDir, words: &[&str]) -> Self {
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711)).expect("permissions");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("rivals").join(script);
         let log = fs::File::create(folder.path().join("output")).expect("log");
@@ -135,7 +135,7 @@ impl Running {
         read("output") + &read("log/mail") + &read("log/mainlog")
     }
 
-    fn await_port(&mut self, address: Ipv4Addr, port: u16) {
+    pub(crate) fn await_port(&mut self, address: Ipv4Addr, port: u16) {
         let start = Instant::now();
         while TcpStream::connect(SocketAddr::V4(SocketAddrV4::new(address, port))).is_err() {
             assert!(start.elapsed() < PATIENCE, "no server at {address}:{port}:\n{}", self.output());

@@ -90,6 +90,11 @@ fn cases() -> Vec<(&'static str, Vec<Series>)> {
             "SecuranetAuthenticationResolverDown",
             group("securanet_authentication_resolver_down{instance=\"a\"}", "0", "1"),
         ),
+        ("SecuranetFilterDown", group("securanet_filter_down{instance=\"a\",filter=\"virus\"}", "0", "1")),
+        (
+            "SecuranetAccountSuspected",
+            one(("securanet_accounts_suspected_total{instance=\"a\",measure=\"hold\"}", stays("0"), grows("1"))),
+        ),
         ("SecuranetSourceFailing", group("securanet_source_failing{instance=\"a\",source=\"corp\"}", "0", "1")),
         ("SecuranetSourceSyncFailing", group("securanet_source_sync_failing{source=\"corp\"}", "0", "1")),
         // The tests begin at the time 0.

@@ -16,6 +16,8 @@ page!(first_domain, "first_domain.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(authentication, "authentication.md");
+page!(filters, "filters.md");
+page!(break_ins, "break_ins.md");
 page!(sources, "sources.md");
 page!(exchange, "exchange.md");
 page!(contacts, "contacts.md");
@@ -82,4 +84,8 @@ pub mod adr {
     page!(adr_0032_gateways_cache_message_lists, "adr/0032-gateways-cache-message-lists.md");
     page!(adr_0033_sources_are_copied_into_the_directory, "adr/0033-sources-are-copied-into-the-directory.md");
     page!(adr_0034_gateways_search_copies_of_address_books, "adr/0034-gateways-search-copies-of-address-books.md");
+    page!(
+        adr_0035_gateways_share_counters_through_the_directory,
+        "adr/0035-gateways-share-counters-through-the-directory.md"
+    );
 }

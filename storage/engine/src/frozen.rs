@@ -5,6 +5,7 @@
 //! differ, and old data directories could not be opened.
 
 mod contacts;
+pub(crate) mod defence;
 mod nodes;
 mod outbound;
 mod source;

@@ -231,6 +231,22 @@ pub const ATTACKS: &[Attack] = &[
         },
         clients: 50,
     },
+    Attack {
+        name: "idle",
+        about: "10,000 connections to all protocols send nothing, or a byte a minute",
+        prepare: |_, _| Ok(()),
+        client: |target, _, number| {
+            let from = Ipv4Addr::new(127, 0, 2, u8::try_from(number + 1)?);
+            let listeners = [target.smtp, target.submission, target.imap, target.pop3].repeat(25);
+            let open = listeners.into_iter().map(|to| Dialogue::connect_from(from, to, PATIENCE));
+            let mut open = open.collect::<anyhow::Result<Vec<_>>>()?;
+            loop {
+                open[..50].iter_mut().try_for_each(|connection| connection.send(b"a"))?;
+                thread::sleep(Duration::from_secs(60));
+            }
+        },
+        clients: 100,
+    },
 ];
 
 impl Attack {

@@ -3,7 +3,10 @@
 use anyhow::ensure;
 use securanet_tests::server::DOMAIN;
 
-use crate::world::{in_network, serve, server};
+use crate::{
+    mailboxes::await_output,
+    world::{in_network, serve, server},
+};
 
 #[test]
 fn records_of_domain_dns_pass_and_each_problem_is_named() {
@@ -40,6 +43,19 @@ fn records_of_domain_dns_pass_and_each_problem_is_named() {
         let (status, text) = check(&[])?;
         ensure!(status == Some(0) && text.lines().count() == 5, "{text}");
         ensure!(check(&["--address", "2001:db8::1"])?.1.contains("the result is fail: add ip6:2001:db8::1"));
+        Ok(())
+    });
+}
+
+#[test]
+fn status_names_a_domain_whose_records_are_missing() {
+    in_network(|| {
+        let _dns = serve(&format!("mail.{DOMAIN}. A 192.0.2.25\n"), "");
+        let server = server("")?;
+        // Reserved names are not checked.
+        server.cli(&["domain", "add", "corp.world"], "")?;
+        let status = await_output(&server, &["status"], &["securanet domain check corp.world"])?;
+        ensure!(!status.contains(&format!("check {DOMAIN}")), "{status}");
         Ok(())
     });
 }

@@ -8,9 +8,7 @@ use securanet_tests::{
     server::{DOMAIN, address},
 };
 
-use crate::world::{OTHER, PERMITTED, World, in_network, results_in};
-
-const RSA: &str = "rsa rsa-sha256 relaxed/relaxed";
+use crate::world::{OTHER, PERMITTED, RSA, World, in_network, results_in, verdicts};
 
 /// Has no Message-ID, so that no copy counts as a duplicate.
 fn message(domain: &str) -> String {
@@ -20,15 +18,11 @@ fn message(domain: &str) -> String {
     )
 }
 
-/// Only the results, such as `pass none fail`.
-fn verdicts(results: &str) -> String {
-    results.split("; ").filter_map(|one| one.split(['=', ' ']).nth(1)).collect::<Vec<_>>().join(" ")
-}
-
 #[test]
 fn rfc_9989_results_follow_domain_client_and_signature() {
     in_network(|| {
         let world = World::start("")?;
+        world.only_record()?;
         // SPF, DKIM and DMARC: unsigned, signed, altered, and forwarded with another envelope sender.
         for (domain, client, expected) in [
             ("strict.example", PERMITTED, "pass none pass, pass pass pass, pass fail pass, pass pass pass"),
@@ -73,6 +67,7 @@ fn rfc_9989_results_follow_domain_client_and_signature() {
 fn rfc_6376_only_strong_signatures_of_the_whole_message_count() {
     in_network(|| {
         let world = World::start("")?;
+        world.only_record()?;
         let plain = message("strict.example");
         let sign = |how| world.sign(&plain, "strict.example", how);
         let (signed, with_length) = (sign(RSA)?, sign("rsa rsa-sha256 relaxed/relaxed l")?);
@@ -112,6 +107,7 @@ fn rfc_8601_forged_results_are_replaced_also_behind_a_relay() {
         let world = World::start(
             "[delivery.routing]\nself_names = ['mx2.example']\n[inspection]\nauthserv_id = 'all.example'\n",
         )?;
+        world.only_record()?;
         world.server.cli(&["list", "set", &address("team"), &address("bob")], "")?;
         let forged = ["ALL.example", "mx2.example", &format!("(c) mail.{DOMAIN}")]
             .map(|id| format!("Authentication-Results: {id};\r\n dmarc=forged\r\n"));
@@ -144,6 +140,7 @@ fn rfc_8601_forged_results_are_replaced_also_behind_a_relay() {
 fn mail_is_accepted_unchecked_while_no_resolver_responds() {
     in_network(|| {
         let world = World::start("")?;
+        world.only_record()?;
         let check = |text: &str| anyhow::Ok(verdicts(&world.results(OTHER, "s@strict.example", text)?));
         let plain = message("strict.example");
         world.dns.pause();

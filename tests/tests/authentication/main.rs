@@ -1,7 +1,14 @@
-//! SPF, DKIM and DMARC of incoming mail, with Knot as the DNS server and dkimpy as the signer.
+//! Authentication and filtering of incoming mail, with Knot as the DNS server, dkimpy as the signer, and the real filters.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod actions;
 mod domain_check;
+mod filter_faults;
+mod filters;
+mod forwarding;
 mod incoming;
+mod mailboxes;
+mod quarantine;
+mod reports;
 mod spf_suite;
 mod world;

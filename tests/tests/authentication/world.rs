@@ -1,19 +1,21 @@
 //! A network with sender domains, their keys, and a server that receives their mail.
 
-use std::{net::Ipv4Addr, path::PathBuf, process::Command, sync::OnceLock, time::Duration};
+use std::{net::Ipv4Addr, path::PathBuf, process::Command, sync::OnceLock};
 
 use anyhow::Context;
 use securanet_tests::{
     dialogue::{Dialogue, demand},
     server::{DOMAIN, Options, Server, must},
-    test_network::{DNS, Dns, Signed, Zone, add_address, run_in_namespace, unpack},
+    test_network::{DNS, Dns, Signed, Zone, add_address, can_use_namespace, run_in_namespace, unpack},
 };
 use tempfile::TempDir;
+
+use crate::mailboxes::{PATIENCE, policy};
 
 /// The client that the SPF records permit, and another one.
 pub(crate) const PERMITTED: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 pub(crate) const OTHER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const RSA: &str = "rsa rsa-sha256 relaxed/relaxed";
 
 const RECORDS: &str = r#"
 strict TXT "v=spf1 ip4:192.0.2.1 -all"
@@ -28,7 +30,10 @@ loop TXT "v=spf1 include:loop.example -all"
 
 fn unpacked() -> &'static PathBuf {
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
-    FOLDER.get_or_init(|| unpack("authentication"))
+    FOLDER.get_or_init(|| {
+        drop(unpack("filters"));
+        unpack("authentication")
+    })
 }
 
 /// Runs `rivals/authentication.py`.
@@ -40,6 +45,9 @@ pub(crate) fn tool(words: &[&str], input: &str) -> anyhow::Result<String> {
 
 /// Runs the current test in its own network.
 pub(crate) fn in_network(body: fn() -> anyhow::Result<()>) {
+    if !can_use_namespace() || !std::path::Path::new("/etc/debian_version").exists() {
+        return eprintln!("skipped: this test requires root and Debian's packages");
+    }
     unpacked();
     run_in_namespace(std::thread::current().name().unwrap(), || body().unwrap());
 }
@@ -60,6 +68,8 @@ pub(crate) fn serve(records: &str, reverse: &str) -> Dns {
 pub(crate) struct World {
     pub(crate) server: Server,
     pub(crate) dns: Dns,
+    /// The records of the DKIM keys.
+    pub(crate) published: String,
     keys: TempDir,
 }
 
@@ -86,13 +96,28 @@ impl World {
             format!("\"{}\" ", "ip4:10.0.0.1 ".repeat(19)).repeat(240)
         );
         let dns = serve(&format!("{RECORDS}{}{large}", published.concat()), "");
-        Ok(Self { server: server(config)?, dns, keys })
+        Ok(Self { server: server(config)?, dns, published: published.concat(), keys })
+    }
+
+    /// Lets no result of a client in 192.0.2.0/24 cause an action.
+    pub(crate) fn only_record(&self) -> anyhow::Result<()> {
+        policy(&self.server, "filter.exempt_networks 192.0.2.0/24")
+    }
+
+    pub(crate) fn key(&self, selector: &str) -> PathBuf {
+        self.keys.path().join(selector)
+    }
+
+    /// Adds an ARC set of a domain that says that DMARC has passed.
+    pub(crate) fn seal(&self, message: &str, domain: &str) -> anyhow::Result<String> {
+        let results = format!("Authentication-Results: {domain}; dmarc=pass header.from=strict.example\r\n");
+        tool(&["seal", &self.key("rsa").to_string_lossy(), domain], &(results + message))
     }
 
     /// `how`: selector, algorithm, canonicalization, and `l` for a length tag.
     pub(crate) fn sign(&self, message: &str, domain: &str, how: &str) -> anyhow::Result<String> {
         let how: Vec<_> = how.split(' ').collect();
-        tool(&[&["sign", &self.keys.path().join(how[0]).to_string_lossy(), domain], &how[..]].concat(), message)
+        tool(&[&["sign", &self.key(how[0]).to_string_lossy(), domain], &how[..]].concat(), message)
     }
 
     /// Sends a message to a local part by a listener.
@@ -130,4 +155,9 @@ impl World {
 pub(crate) fn results_in(message: &str, id: &str) -> String {
     let (unfolded, start) = (message.replace("\r\n\t", " "), format!("Authentication-Results: {id}; "));
     unfolded.lines().filter_map(|line| line.strip_prefix(&start)).collect()
+}
+
+/// Only the results, such as `pass none fail`.
+pub(crate) fn verdicts(results: &str) -> String {
+    results.split("; ").filter_map(|one| one.split(['=', ' ']).nth(1)).collect::<Vec<_>>().join(" ")
 }

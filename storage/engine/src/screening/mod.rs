@@ -2,7 +2,7 @@
 
 mod quarantine;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod training;
 
 use securanet_model::{

@@ -1,0 +1,56 @@
+//! `securanet ban`, and bans while the cluster has no majority.
+
+use anyhow::ensure;
+use securanet_tests::{real_ports::wait, server::Server};
+use serde_json::{Value, json};
+
+use crate::cluster::{Login, connect, login, options, run};
+
+#[test]
+fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> anyhow::Result<()> {
+    let server = Server::start_with(options(""), &[])?;
+    for (network, reason) in
+        [("0.0.0.0/0", "wider than"), ("::ffff:127.0.0.1", "this machine"), ("198.18.0.7", "you are connected")]
+    {
+        let ban = json!({ "network": network, "caller": "198.18.0.7" });
+        let (status, problem) = server.api()?.request("POST", "/v1/bans", Some(&ban))?;
+        ensure!(status == 422 && problem.contains(reason), "{network}: {problem}");
+    }
+    run(&server, "ban add ::ffff:198.18.0.1 --reason scanner")?;
+    run(&server, "ban add 2001:DB8::1 --for 2D")?;
+    let banned = ["198.18.0.1", "::ffff:198.18.0.1", "2001:db8::ffff"];
+    wait("the bans apply", || Ok(banned.iter().all(|client| connect(&server, client).is_none())))?;
+    ensure!(connect(&server, "198.18.0.2").is_some() && run(&server, "ban list")?.contains("scanner"));
+    run(&server, "ban remove 198.18.0.1")?;
+    run(&server, "ban add 198.18.0.3 --for 1s")?;
+    wait("the bans have ended", || {
+        Ok(connect(&server, "198.18.0.1").is_some() && !run(&server, "ban list")?.contains("198.18"))
+    })
+}
+
+#[test]
+fn without_a_majority_bans_stay_and_gateways_count_alone() -> anyhow::Result<()> {
+    let mut a = Server::member("a", options(""))?;
+    run(&a, "create-cluster")?;
+    a.restart()?;
+    a.add_accounts(&["ann"])?;
+    run(&a, "policy set protection.address_failures_per_day 3")?;
+    let (mut b, mut c) = (Server::member("b", options(""))?, Server::member("c", options(""))?);
+    a.add_node(&mut b)?;
+    a.add_node(&mut c)?;
+    wait("all nodes vote", || {
+        let status: Value = serde_json::from_slice(&a.try_cli(&["status", "--json"], "")?.stdout)?;
+        Ok(status["groups"].as_array().is_some_and(|all| all.iter().all(|group| group["voters"][2].is_string())))
+    })?;
+    run(&b, "ban add 198.18.0.1")?;
+    wait("the ban applies", || Ok(connect(&a, "198.18.0.1").is_none()))?;
+    b.kill();
+    c.kill();
+    let mut guesses = 0..;
+    wait("the gateway bans alone", || {
+        Ok(login(&a, "198.18.1.1", "ann", &format!("{:?}", guesses.next())) == Login::Banned)
+    })?;
+    ensure!(connect(&a, "198.18.0.1").is_none());
+    b.restart()?;
+    wait("the gateways agree", || Ok(["198.18.0.1", "198.18.1.1"].iter().all(|client| connect(&b, client).is_none())))
+}

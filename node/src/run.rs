@@ -93,6 +93,7 @@ async fn start(
     let mut tasks = JoinSet::new();
     let backend = Backend::open(&config, startup, &shutdown, &mut tasks).await?;
     let client = backend.client();
+    crate::cluster::levels::await_known(&**client.store()).await;
     let books = AddressBooks::new(client.clone());
     backend.list_local_accounts(&books, &shutdown, &mut tasks);
     let sources = source::start::sources(&config, &books, &shutdown, &mut tasks);

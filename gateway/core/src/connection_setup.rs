@@ -101,9 +101,6 @@ impl ConnectionSetup {
 
     /// Reserves slots for a client's address. That of the process is held until the session ends.
     fn address_slots(&self, address: IpAddr) -> Result<(LoginNotifier, Option<AddressSlot>), Refusal> {
-        if self.protection.as_ref().is_some_and(|protection| protection.is_banned(address)) {
-            return Err(Refusal::Banned);
-        }
         let of_process = self.process.0.address_slot(address)?;
         Ok((LoginNotifier(Some(Arc::new(self.admission.address_slot(address)?))), Some(of_process)))
     }
@@ -124,8 +121,11 @@ impl ConnectionSetup {
         tracing::Span::current().record("peer", tracing::field::display(peer.ip()));
         let trusted = contains(&self.settings.trusted_networks, peer.ip());
         let proxy_itself = from_proxy && source == Source::Transport;
-        let address_slots =
-            if trusted || proxy_itself { Ok((LoginNotifier::default(), None)) } else { self.address_slots(peer.ip()) };
+        let address_slots = match &self.protection {
+            Some(protection) if !proxy_itself && protection.is_banned(peer.ip()) => Err(Refusal::Banned),
+            _ if trusted || proxy_itself => Ok((LoginNotifier::default(), None)),
+            _ => self.address_slots(peer.ip()),
+        };
         let (login_notifier, of_process) = match address_slots {
             Ok(address_slots) => address_slots,
             Err(why) => {

@@ -14,7 +14,7 @@ use securanet_model::{
 use crate::{protection::Settings, store::BoxFuture};
 
 /// What is known about a message before its content.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Arrival {
     /// Its queue ID.
     pub id: String,
@@ -35,7 +35,7 @@ pub struct Arrival {
 }
 
 /// What decides on the action for a finding.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
     /// A policy, with the exceptions by domain, network and sealer.
     Authentication(&'static Policy),
@@ -48,7 +48,7 @@ pub enum Rule {
 }
 
 /// A result that may keep a message out of INBOX.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     /// The check: `dmarc`, or the name of a filter.
     pub check: String,
@@ -77,7 +77,7 @@ pub fn one_line(text: &str) -> String {
 }
 
 /// The sender of a message from outside the organisation.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outsider {
     /// Its address.
     pub address: IpAddr,
@@ -90,7 +90,7 @@ pub struct Outsider {
 }
 
 /// The result of the checks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Report {
     /// Header fields for the copies, each with its CRLF.
     pub fields: String,

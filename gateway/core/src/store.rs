@@ -91,6 +91,11 @@ pub trait Store: Send + Sync + 'static {
         Arc::default()
     }
 
+    /// False until a store has reported the levels, so that the first level is only an assumption.
+    fn knows_levels(&self) -> bool {
+        true
+    }
+
     /// The feature level of a group: features of this level may be used. It never decreases, and may have increased
     /// some seconds ago.
     fn level(&self, group: GroupId) -> Level {

@@ -8,7 +8,7 @@
 //! The node list is read from the directory group after all stores have responded. A node that joins later is no problem: it
 //! joins at a store that supports the level, and such a store refuses nodes that do not.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use securanet_gateway::{
     connection::Shutdown,
@@ -18,6 +18,7 @@ use securanet_gateway::{
         level::{Level, Levels},
         nodes::{Node, NodeState},
     },
+    store::Store,
 };
 
 use super::reports::Reports;
@@ -26,6 +27,9 @@ use crate::survey::Survey;
 /// Pause between polls. It doubles while nothing changes, because a report has some kilobytes.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// How long a starting node waits for the levels.
+const START_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The levels that all nodes of a cluster support.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,6 +99,19 @@ fn supported_by(node: &Node, reports: &Reports) -> Option<Level> {
     watched.map(|report| report.watcher_levels.get(&node.facts.name).copied().unwrap_or_default()).min()
 }
 
+/// Waits until the groups have the newest level, or it is known why not. Until then, commands would be refused, and mail and
+/// logins would be handled without the policies of newer levels.
+pub(crate) async fn await_known(store: &dyn Store) {
+    let is_known = |levels: &Levels| {
+        let is_newest = levels.groups().len() > 1 && levels.groups().iter().all(|level| *level >= Level::NEWEST);
+        is_newest || !levels.outdated().is_empty()
+    };
+    let deadline = Instant::now() + START_PATIENCE;
+    while !is_known(&store.levels()) && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 /// Raises the groups that this store leads, until all groups have the newest level or the node drains.
 pub(crate) async fn raise_until(survey: Survey, shutdown: Shutdown) {
     tokio::select! {
@@ -114,7 +131,10 @@ async fn raise(survey: &Survey) {
     let mut pause = PAUSE_MIN;
     while !is_complete() {
         match step(survey).await {
-            Ok(true) => pause = PAUSE_MIN,
+            Ok(true) => {
+                pause = PAUSE_MIN;
+                continue;
+            }
             Ok(false) => pause = (pause * 2).min(PAUSE_MAX),
             Err(error) => {
                 tracing::debug!(error = format!("{error:#}"), "group levels not raised yet, retrying");

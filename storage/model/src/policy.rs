@@ -113,7 +113,7 @@ pub enum Scope {
 }
 
 /// One row of the catalogue.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Policy {
     /// Its name, dotted: `smtp.over_quota_reply`.
     pub key: &'static str,

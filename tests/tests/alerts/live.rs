@@ -73,7 +73,8 @@ fn alerts_of_certificates_and_deliveries_fire() -> anyhow::Result<()> {
     let remote = MockSmtpServer::start(|_| Behaviour::Reply(Stage::Rcpt, "550 5.1.1 User unknown"));
     let (sites, prometheus) = start(vec![Place::new("a", "north", Role::Both)], &remote.route())?;
     let node = sites.node("a")?;
-    prometheus.fires(&["CertificateNotReloaded", "ResolverDead", "FailuresMany"], || {
+    node.cli(&["policy", "set", "protection.compromise_action", "notify"], "")?;
+    prometheus.fires(&["CertificateNotReloaded", "ResolverDead", "FailuresMany", "AccountSuspected"], || {
         fs::write(node.folder().join("certificate.pem"), "damaged")?;
         submit(&sites, "ann", 1, "remote.example")?;
         submit(&sites, "ann", 250, "mock.example")

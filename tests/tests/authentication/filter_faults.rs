@@ -150,7 +150,7 @@ fn milter_changes_headers_refuses_recipients_and_quarantines() {
         ] {
             expect(gateway, LOCAL, sent, expected);
         }
-        let expected = changed.replace("Minutes", "Changed").replace("To: ann@test.example\r\n", "");
+        let expected = changed.replace("Subject: Minutes", "subject: Changed").replace("To: ann@test.example\r\n", "");
         let (_, stored) = copy(gateway, "ann", &changed)?;
         ensure!(stored.ends_with(&expected.replace("\r\n\r\n", "\r\nX-A: b\r\n\r\n")), "{stored}");
         let (mut smtp, sent) = (Dialogue::smtp(gateway.address("smtp"), "EHLO")?, text("Text"));

@@ -21,7 +21,7 @@ fn rfc_8617_forwarded_mail_has_the_real_results_and_a_seal_that_dkimpy_verifies(
         let (server, id) = (&world.server, format!("mail.{DOMAIN}"));
         server.cli(&["dkim", "add", DOMAIN], "")?;
         let records = server.cli(&["domain", "dns", DOMAIN], "")?;
-        server.cli(&["dkim", "activate", DOMAIN, "--force"], "")?;
+        server.cli(&["dkim", "activate", DOMAIN], "")?;
         server.cli(&["forward", "set", &address("ann"), "--to", "ann@mock.example"], "")?;
         let forged = format!("Authentication-Results: {id}; dmarc=forged\r\n{}", text("Text"));
         let sealed = world.seal(&text("Text"), "none.example")?;
@@ -75,14 +75,15 @@ fn rfc_8058_external_member_leaves_a_list_with_one_click() {
         send(server, LOCAL, &["team"], &sent)?;
         ensure!(!copy(server, "bob", &sent)?.1.contains("List-Unsubscribe"));
         remote.await_received(3, PATIENCE);
-        let of_x = remote.received().into_iter().rfind(|one| one.to == ["x@mock.example"]).context("no own copy")?.text;
+        let of_x =
+            remote.received().into_iter().rfind(|one| one.to == ["<x@mock.example>"]).context("no own copy")?.text;
         ensure!(of_x.contains("List-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"));
         let link = of_x.lines().find_map(|line| line.strip_prefix("List-Unsubscribe: <https://")?.strip_suffix('>'));
         let path = link.and_then(|link| link.split_once('/')).context("no link")?.1;
         let open = |path: &str, words: &[&str]| {
             let url = format!("https://127.0.0.1:{}/{path}", server.port("https"));
             must(program("curl", &[&["-ks", "--noproxy", "*", &url], words].concat()), "")?;
-            server.cli(&["list", "show", &list], "")
+            server.cli(&["list", "list"], "")
         };
         let click = ["--data", "List-Unsubscribe=One-Click"];
         ensure!(open(path, &[])?.contains("x@mock") && open(&format!("{path}A"), &click)?.contains("x@mock"));

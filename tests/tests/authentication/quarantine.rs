@@ -18,7 +18,7 @@ use crate::{
 
 fn quarantined(server: &Server) -> anyhow::Result<Vec<String>> {
     let list = server.cli(&["quarantine", "list"], "")?;
-    Ok(list.lines().skip(1).filter_map(|line| Some(line.split(' ').next()?.to_owned())).collect())
+    Ok(list.lines().skip(1).filter_map(|line| Some(line.split_whitespace().next()?.to_owned())).collect())
 }
 
 #[test]

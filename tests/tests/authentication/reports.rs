@@ -38,7 +38,7 @@ fn rfc_9990_report_is_sent_after_the_day_and_can_be_summed_up() {
         remote.await_received(1, PATIENCE);
         let report = &remote.received()[0];
         ensure!(
-            report.to == ["r@mock.example"] && report.text.contains("Report Domain: strict.example"),
+            report.to == ["<r@mock.example>"] && report.text.contains("Report Domain: strict.example"),
             "{}",
             report.text
         );

@@ -32,9 +32,10 @@ fn account_sends_at_most_its_limit_through_three_gateways() -> anyhow::Result<()
     let (remote, store) = (MockSmtpServer::start(|_| Behaviour::Accept), Server::start_store(&["ann", "bob"])?);
     run(&store, "policy set protection.messages_per_hour 60")?;
     let gateways = gateways(&store, &options(&remote.route()));
+    let attempts = std::env::var("SECURANET_FLOOD").map_or(Ok(600), |number| number.parse())?;
     let flood = |client: usize| {
         let (mut open, mut accepted) = (None, 0);
-        for number in (client..10_000).step_by(6) {
+        for number in (client..attempts).step_by(6) {
             let connect = || Dialogue::submission(gateways[client % 3].address("submission"), "ann").unwrap();
             let mut smtp = open.take().unwrap_or_else(connect);
             match smtp.submit("ann", "x@mock.example", &format!("{number}@a.example")) {

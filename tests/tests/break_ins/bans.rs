@@ -1,10 +1,14 @@
 //! `securanet ban`, and bans while the cluster has no majority.
 
 use anyhow::ensure;
-use securanet_tests::{real_ports::wait, server::Server};
+use securanet_tests::{
+    dialogue::Dialogue,
+    real_ports::wait,
+    server::{Server, address},
+};
 use serde_json::{Value, json};
 
-use crate::cluster::{Login, connect, login, options, run};
+use crate::cluster::{connect, options, run};
 
 #[test]
 fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> anyhow::Result<()> {
@@ -29,12 +33,12 @@ fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> an
 }
 
 #[test]
-fn without_a_majority_bans_stay_and_gateways_count_alone() -> anyhow::Result<()> {
+fn without_a_majority_bans_stay_and_counts_are_shared_later() -> anyhow::Result<()> {
     let mut a = Server::member("a", options(""))?;
     run(&a, "create-cluster")?;
     a.restart()?;
     a.add_accounts(&["ann"])?;
-    run(&a, "policy set protection.address_failures_per_day 3")?;
+    run(&a, "policy set protection.messages_per_hour 1")?;
     let (mut b, mut c) = (Server::member("b", options(""))?, Server::member("c", options(""))?);
     a.add_node(&mut b)?;
     a.add_node(&mut c)?;
@@ -44,13 +48,20 @@ fn without_a_majority_bans_stay_and_gateways_count_alone() -> anyhow::Result<()>
     })?;
     run(&b, "ban add 198.18.0.1")?;
     wait("the ban applies", || Ok(connect(&a, "198.18.0.1").is_none()))?;
+    let mail = |gateway: &Server| {
+        Dialogue::submission(gateway.address("submission"), "ann")?.say(&format!("MAIL FROM:<{}>", address("ann")))
+    };
+    ensure!(mail(&a)?.starts_with("250"));
     b.kill();
     c.kill();
-    let mut guesses = 0..;
-    wait("the gateway bans alone", || {
-        Ok(login(&a, "198.18.1.1", "ann", &format!("{:?}", guesses.next())) == Login::Banned)
-    })?;
-    ensure!(connect(&a, "198.18.0.1").is_none());
+    wait("the exchange fails", || Ok(a.log().contains("this gateway counts alone")))?;
+    ensure!(connect(&a, "198.18.0.1").is_none() && connect(&a, "198.18.0.2").is_some());
     b.restart()?;
-    wait("the gateways agree", || Ok(["198.18.0.1", "198.18.1.1"].iter().all(|client| connect(&b, client).is_none())))
+    // A gateway that knows a new ban has exchanged its counts since. Those of the outage take two exchanges.
+    for (gateway, client) in [(&a, "198.18.0.3"), (&a, "198.18.0.4"), (&b, "198.18.0.5")] {
+        wait("the ban is stored", || Ok(run(&b, &format!("ban add {client}")).is_ok()))?;
+        wait("the ban applies", || Ok(connect(gateway, client).is_none()))?;
+    }
+    ensure!(mail(&b)?.contains("too many messages"));
+    Ok(())
 }

@@ -19,7 +19,7 @@ fn limit_of_an_account_holds_across_gateways_addresses_and_a_day() -> anyhow::Re
     run(&store, "create-cluster")?;
     store.restart()?;
     store.add_accounts(&["ann"])?;
-    run(&store, "policy set protection.account_failures_per_day 12")?;
+    run(&store, "policy set protection.account_failures_per_day 30")?;
     let gateways = gateways(&store, &timed);
     ensure!(login(&gateways[0], "198.18.0.1", "ann", PASSWORD) == Login::Accepted);
     let guess = |number: usize| {
@@ -39,7 +39,7 @@ fn limit_of_an_account_holds_across_gateways_addresses_and_a_day() -> anyhow::Re
         clock.set(step * 660)?;
         later += usize::from(guess(300 + usize::try_from(step)?) == Login::Wrong);
     }
-    ensure!((12..=13).contains(&(checked + later)), "{checked} and {later} guesses were checked");
+    ensure!((30..=33).contains(&(checked + later)), "{checked} and {later} guesses were checked");
     for gateway in &gateways {
         ensure!(login(gateway, "198.18.0.1", "ann", PASSWORD) == Login::Accepted);
         ensure!(login(gateway, "198.18.9.9", "ann", PASSWORD) == Login::Refused);

@@ -218,6 +218,9 @@ async fn app_passwords_are_listed_without_verifiers() {
         Some(Answer::Directory(DirectoryAnswer::Credentials(Some(Box::new(credentials)))))
     });
     let listed = api(store).get(&format!("{ANN}/app-passwords")).await;
-    let expected = json!([{ "id": 1, "label": "phone", "created_unix_millis": 9 }]);
+    let expected = json!([{
+        "id": 1, "label": "phone", "created_unix_millis": 9,
+        "protocols": [], "expires_unix_millis": null, "last_used_unix_millis": null,
+    }]);
     assert_eq!(listed, (StatusCode::OK, expected));
 }

@@ -45,6 +45,9 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn restrictions(&self, account: &Account) -> Result<Restrictions, StoreError> {
+        if !self.store().knows_levels() {
+            return Err(StoreError::Unavailable("no store has reported its levels yet".to_owned()));
+        }
         if !self.supports_protection() {
             return Ok(Restrictions::default());
         }

@@ -57,6 +57,13 @@ pub struct Settings {
     key: Option<[u8; 32]>,
 }
 
+/// Leaves out the key.
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Settings").field("policies", &self.policies).finish_non_exhaustive()
+    }
+}
+
 impl Settings {
     /// The value of a policy.
     #[must_use]

@@ -54,6 +54,7 @@ impl Protection {
     }
 
     pub(super) async fn exchange(&self, position: &mut Position) {
+        let has_shared = position.has_read;
         let exchanged = async {
             // The shared counters of the last batch replace this gateway's before it forgets that batch.
             if position.written.is_none() {
@@ -64,7 +65,7 @@ impl Protection {
         let result = exchanged.await;
         match (std::mem::replace(&mut self.state.lock().is_sharing, result.is_ok()), result) {
             (true, Err(error)) => tracing::info!(%error, "counters not shared, this gateway counts alone"),
-            (false, Ok(())) => tracing::debug!("counters are shared"),
+            (false, Ok(())) if has_shared => tracing::info!("counters are shared again"),
             _ => {}
         }
         self.room.notify_waiters();

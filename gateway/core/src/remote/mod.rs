@@ -329,6 +329,10 @@ impl Store for RemoteStore {
         Err(why)
     }
 
+    fn knows_levels(&self) -> bool {
+        self.stores.nodes().iter().any(|node| node.levels().is_some() || node.is_reachable())
+    }
+
     fn levels(&self) -> Arc<Levels> {
         let mut known = Levels::default();
         self.stores.nodes().iter().filter_map(|node| node.levels()).for_each(|levels| known.merge(&levels));

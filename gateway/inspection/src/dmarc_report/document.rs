@@ -28,16 +28,25 @@ pub(super) fn message(
 ) -> io::Result<String> {
     let published = Dmarc::parse(counts.record.as_bytes()).map_err(io::Error::other)?;
     let begin = u64::from(counts.day) * 86_400;
+    let submitter = from.domain();
+    let id = format!("{begin}.{}@{submitter}", counts.domain);
     let mut report = Report::new()
         .with_version(1.0)
         .with_org_name(organization)
         .with_email(from.to_string())
-        .with_report_id(format!("{begin}.{}@{}", counts.domain, from.domain()))
+        .with_report_id(&id)
         .with_date_range_begin(begin)
         .with_date_range_end(begin + 86_399)
         .with_policy_published(PolicyPublished::from_record(counts.domain.as_str(), &published));
     counts.rows.iter().for_each(|(row, messages)| report.add_record(record(row).with_count(*messages)));
-    report.to_rfc5322(from.domain().as_str(), from.to_string(), [to.to_string().as_str()].into_iter())
+    let text = report.to_rfc5322(submitter.as_str(), from.to_string(), [to.to_string().as_str()].into_iter())?;
+    // The crate writes a long subject as encoded words, which the grammar of RFC 9990 does not permit.
+    let (before, rest) = text.split_once("\r\nSubject:").ok_or_else(|| io::Error::other("no subject"))?;
+    let after: String = rest.split_inclusive('\n').skip(1).skip_while(|line| line.starts_with([' ', '\t'])).collect();
+    Ok(format!(
+        "{before}\r\nSubject: Report Domain: {}\r\n Submitter: {submitter}\r\n Report-ID: <{id}>\r\n{after}",
+        counts.domain
+    ))
 }
 
 fn record(row: &DmarcRow) -> Record {

@@ -235,12 +235,12 @@ async fn failures_delay_next_attempts_for_known_and_unknown_users() {
     for user in ["ann@example.org", "nobody@example.org"] {
         let authenticator = authenticator(&Directory::new());
         let mut waited = Vec::new();
-        for _ in 0..8 {
+        for guess in ["a", "b", "c", "d", "e", "a", "f", "g", "h"] {
             let began = Instant::now();
-            assert_eq!(password(&authenticator, user, "wrong").await, Err(LoginError::Refused));
+            assert_eq!(password(&authenticator, user, guess).await, Err(LoginError::Refused));
             waited.push(began.elapsed().as_millis() / 500);
         }
-        assert_eq!(waited, [0, 0, 0, 0, 0, 1, 2, 4], "{user}");
+        assert_eq!(waited, [0, 0, 0, 0, 0, 2, 1, 2, 4], "{user}: the repeated password is delayed, but not counted");
     }
 }
 
@@ -248,8 +248,9 @@ async fn failures_delay_next_attempts_for_known_and_unknown_users() {
 async fn above_limit_only_known_clients_can_log_in() {
     let authenticator = authenticator(&Directory::new());
     assert!(authenticator.password("ann@example.org", b"sesame", PEER).await.is_ok());
+    let mut guesses = 0..;
     let computed = loop {
-        match authenticator.password("ann@example.org", b"wrong", ELSEWHERE).await {
+        match authenticator.password("ann@example.org", format!("{:?}", guesses.next()).as_bytes(), ELSEWHERE).await {
             Err(LoginError::Refused) => {}
             Err(LoginError::TooManyAttempts { retry_after }) => {
                 assert!(retry_after > Duration::ZERO);

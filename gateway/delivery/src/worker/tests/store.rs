@@ -23,6 +23,7 @@ use securanet_gateway::{
         level::{Level, Levels},
         outbound::{OutboundCommand, OutboundQuery, OutboundReply},
         policy,
+        protection::{ProtectionAnswer, ProtectionQuery},
         request::{Proposal, Topic},
         source::{SourceAnswer, SourceQuery},
     },
@@ -259,6 +260,9 @@ impl EngineStore {
             DirectoryQuery::Resolve(_) => DirectoryAnswer::Resolution(Resolution::Foreign),
             DirectoryQuery::Source(SourceQuery::Routes(addresses)) => {
                 DirectoryAnswer::Source(SourceAnswer::Routes(vec![None; addresses.len()]))
+            }
+            DirectoryQuery::Protection(ProtectionQuery::List(_)) => {
+                DirectoryAnswer::Protection(Box::new(ProtectionAnswer::List(None)))
             }
             other => panic!("unexpected query: {other:?}"),
         }

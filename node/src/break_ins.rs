@@ -44,7 +44,10 @@ pub(crate) async fn secure(api: &AdminApi, address: &str) -> anyhow::Result<()> 
     let found = api.json(Method::POST, &format!("/v1/accounts/{}/secure", escape(address)), None).await?;
     say!("sessions of {address} ended, all its passwords revoked");
     match found["awaits_source_password"] == true {
-        true => say!("logins are refused until its password is changed at its source"),
+        true => say!(
+            "logins are refused until its password is changed at its source; change it twice, because \
+             Active Directory accepts the previous one for an hour"
+        ),
         false => say!("set a new password: securanet password set {address}"),
     }
     let changed =

@@ -1,11 +1,17 @@
-//! `securanet domain check`
+//! What other servers require of our mail: `securanet domain check`, signatures, and their refusals.
 
 use anyhow::ensure;
-use securanet_tests::server::DOMAIN;
+use securanet_tests::{
+    dialogue::Dialogue,
+    filters::Filter,
+    mock_smtp::{Behaviour, MockSmtpServer, Stage},
+    server::DOMAIN,
+};
 
 use crate::{
-    mailboxes::await_output,
-    world::{in_network, serve, server},
+    filters::{OPENDKIM, await_filters},
+    mailboxes::{PATIENCE, await_output, copy, send},
+    world::{OTHER, in_network, results_in, serve, server},
 };
 
 #[test]
@@ -57,5 +63,30 @@ fn status_names_a_domain_whose_records_are_missing() {
         let status = await_output(&server, &["status"], &["securanet domain check corp.world"])?;
         ensure!(!status.contains(&format!("check {DOMAIN}")), "{status}");
         Ok(())
+    });
+}
+
+#[test]
+fn opendkim_verifies_our_signature_and_trace_explains_the_refusal_of_a_provider() {
+    in_network(|| {
+        let remote = MockSmtpServer::start(|_| Behaviour::Accept);
+        let server = server(&format!("{}{OPENDKIM}listeners = ['smtp']\n", remote.route()))?;
+        server.cli(&["dkim", "add", DOMAIN], "")?;
+        let _dns = serve(&server.cli(&["domain", "dns", DOMAIN], "")?, "");
+        let _opendkim = Filter::start("opendkim", None);
+        server.cli(&["dkim", "activate", DOMAIN], "")?;
+        await_filters(&server)?;
+        let mut smtp = Dialogue::submission(server.address("submission"), "ann")?;
+        smtp.submit("ann", "x@mock.example", "1@test.example")?;
+        remote.await_received(1, PATIENCE);
+        let signed = &remote.received()[0].text;
+        send(&server, OTHER, &["bob"], signed)?;
+        let (mailbox, stored) = copy(&server, "bob", signed)?;
+        ensure!(mailbox == "INBOX" && results_in(&stored, "opendkim.example").contains("dkim=pass"), "{stored}");
+
+        remote.set_behaviour(|_| Behaviour::Reply(Stage::Dot, "550 5.7.515 Access denied"));
+        remote.await_idle(PATIENCE);
+        smtp.submit("ann", "x@mock.example", "2@test.example")?;
+        await_output(&server, &["trace", "<2@test.example>"], &["large senders need SPF, DKIM and DMARC"]).map(drop)
     });
 }

@@ -282,3 +282,17 @@ fn openldap_checks_passwords_and_provides_accounts() {
         expect_login(&server, "r1@lib.example", PASSWORD, "OK")
     });
 }
+
+#[test]
+fn secured_account_is_refused_until_its_windows_password_changes() {
+    with_directories(|| {
+        let (controller, server) = (Directory::controller()?, Server::start(&[])?);
+        add_source(&server, &controller, "--server 127.0.0.1")?;
+        link(&server, 1)?;
+        expect_login(&server, &user(1), WINDOWS_PASSWORD, "OK")?;
+        server.cli(&["account", "secure", &user(1)], "")?;
+        expect_login(&server, &user(1), WINDOWS_PASSWORD, REFUSED)?;
+        controller.set_password(&user_dn(1), "Next.Pa55")?;
+        expect_login(&server, &user(1), "Next.Pa55", "OK")
+    });
+}

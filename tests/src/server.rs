@@ -382,6 +382,18 @@ impl Server {
         Ok(text)
     }
 
+    /// Runs a command whose words have no spaces, as soon as the cluster has the level for it.
+    pub fn command(&self, words: &str) -> anyhow::Result<String> {
+        let (words, start) = (words.split(' ').collect::<Vec<_>>(), Instant::now());
+        loop {
+            match self.cli(&words, "") {
+                Err(error)
+                    if error.to_string().contains("needs a newer release") && start.elapsed() < START_PATIENCE => {}
+                result => return result,
+            }
+        }
+    }
+
     /// Runs a command of the CLI that may fail.
     pub fn try_cli(&self, words: &[&str], input: &str) -> anyhow::Result<Output> {
         let mut command = Command::new(binary());

@@ -29,7 +29,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// How long a starting node waits for the levels.
-const START_PATIENCE: Duration = Duration::from_secs(2);
+const START_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The levels that all nodes of a cluster support.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -96,7 +96,7 @@ pub(crate) fn expect(server: &Server, client: Ipv4Addr, message: &str, expected:
 }
 
 pub(crate) fn policy(server: &Server, words: &str) -> anyhow::Result<()> {
-    server.cli(&format!("policy set {words}").split(' ').collect::<Vec<_>>(), "").map(drop)
+    server.command(&format!("policy set {words}")).map(drop)
 }
 
 /// Waits until the output of a command has all these texts.

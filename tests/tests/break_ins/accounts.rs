@@ -11,7 +11,7 @@ use securanet_tests::{
     wall_clock::WallClock,
 };
 
-use crate::cluster::{Login, PATIENCE, gateways, login, options, run};
+use crate::cluster::{Login, PATIENCE, gateways, login, options};
 
 fn submit(gateway: &Server, local: &str, id: &str) -> anyhow::Result<()> {
     Dialogue::submission(gateway.address("submission"), local)?.submit(
@@ -30,7 +30,7 @@ fn has_notice(server: &Server, local: &str) -> anyhow::Result<bool> {
 #[test]
 fn account_sends_at_most_its_limit_through_three_gateways() -> anyhow::Result<()> {
     let (remote, store) = (MockSmtpServer::start(|_| Behaviour::Accept), Server::start_store(&["ann", "bob"])?);
-    run(&store, "policy set protection.messages_per_hour 60")?;
+    store.command("policy set protection.messages_per_hour 60")?;
     let gateways = gateways(&store, &options(&remote.route()));
     let attempts = std::env::var("SECURANET_FLOOD").map_or(Ok(600), |number| number.parse())?;
     let flood = |client: usize| {
@@ -61,8 +61,8 @@ fn suspected_account_is_held_until_it_is_released_or_secured() -> anyhow::Result
     let remote = MockSmtpServer::start(|_| Behaviour::Accept);
     let server = Server::start_with(options(&remote.route()), &["ann", "bob", "postmaster"])?;
     let (ann, bob) = (address("ann"), address("bob"));
-    run(&server, "policy set protection.unusual_recipients_per_hour 3")?;
-    run(&server, "policy set protection.networks_per_hour 3")?;
+    server.command("policy set protection.unusual_recipients_per_hour 3")?;
+    server.command("policy set protection.networks_per_hour 3")?;
     for number in 0..4 {
         submit(&server, "ann", &format!("early{number}"))?;
         login(&server, &format!("198.18.{number}.1"), "bob", PASSWORD);
@@ -77,13 +77,13 @@ fn suspected_account_is_held_until_it_is_released_or_secured() -> anyhow::Result
     let is_sent = |id: &str| remote.received().iter().any(|message| message.text.contains(id));
     wait("other mail is sent", || Ok(is_sent("other@")))?;
     ensure!(!is_sent("held-"));
-    run(&server, &format!("account release {ann}"))?;
+    server.command(&format!("account release {ann}"))?;
     wait("released mail is sent", || Ok(is_sent("held-ann")))?;
 
-    let phone = run(&server, &format!("password app-add {bob} phone"))?;
-    run(&server, &format!("forward set {bob} --to thief@mock.example"))?;
+    let phone = server.command(&format!("password app-add {bob} phone"))?;
+    server.command(&format!("forward set {bob} --to thief@mock.example"))?;
     let mut session = Dialogue::imap(server.address("imap"), "bob")?;
-    let found = run(&server, &format!("account secure {bob}"))?;
+    let found = server.command(&format!("account secure {bob}"))?;
     ensure!(["thief@mock.example (changed", "held messages: 1"].iter().all(|part| found.contains(part)), "{found}");
     ensure!(session.line()?.starts_with("* BYE"));
     for password in [PASSWORD, phone.split_whitespace().last().unwrap()] {
@@ -99,15 +99,15 @@ fn suspected_account_is_held_until_it_is_released_or_secured() -> anyhow::Result
 #[test]
 fn unknown_recipients_can_block_an_account() -> anyhow::Result<()> {
     let server = Server::start_with(options(""), &["ann"])?;
-    run(&server, "policy set protection.unknown_recipients_per_hour 2")?;
-    run(&server, "policy set protection.compromise_action block")?;
+    server.command("policy set protection.unknown_recipients_per_hour 2")?;
+    server.command("policy set protection.compromise_action block")?;
     let mut smtp = Dialogue::submission(server.address("submission"), "ann")?;
     smtp.expect(&format!("MAIL FROM:<{}>", address("ann")), "250")?;
     (0..3).try_for_each(|number| {
         smtp.expect(&format!("RCPT TO:<{}>", address(&format!("a{number}"))), "550").map(drop)
     })?;
     wait("logins are refused", || Ok(login(&server, "198.18.0.1", "ann", PASSWORD) != Login::Accepted))?;
-    run(&server, &format!("account release {}", address("ann")))?;
+    server.command(&format!("account release {}", address("ann")))?;
     wait("logins work again", || Ok(login(&server, "198.18.0.1", "ann", PASSWORD) == Login::Accepted))
 }
 
@@ -116,15 +116,15 @@ fn app_password_has_protocols_an_expiry_and_a_last_use() -> anyhow::Result<()> {
     let clock = WallClock::new(0)?;
     let server = Server::start_with(Options { wrapper: clock.wrapper(), ..options("") }, &["ann"])?;
     let add = |words| {
-        let output = run(&server, &format!("password app-add {} {words}", address("ann")))?;
+        let output = server.command(&format!("password app-add {} {words}", address("ann")))?;
         anyhow::Ok(output.split_whitespace().last().unwrap().to_owned())
     };
     let (phone, printer) = (add("phone --protocol IMAP,carddav --expires-in-days 1")?, add("printer --protocol smtp")?);
-    let list = || run(&server, &format!("password app-list {}", address("ann")));
+    let list = || server.command(&format!("password app-list {}", address("ann")));
     let (unused, result) = (list()?, |password| login(&server, "198.18.0.1", "ann", password));
     ensure!([&phone, &printer, PASSWORD].map(result) == [Login::Accepted, Login::Wrong, Login::Accepted]);
     wait("the use is listed", || Ok(list()? != unused))?;
-    run(&server, "policy set protection.require_app_password true")?;
+    server.command("policy set protection.require_app_password true")?;
     wait("the main password is refused", || Ok(result(PASSWORD) == Login::Wrong))?;
     ensure!(result(&phone) == Login::Accepted && Dialogue::pop3(server.address("pop3"), "ann").is_err());
     clock.set(86_500)?;

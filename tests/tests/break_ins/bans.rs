@@ -8,7 +8,7 @@ use securanet_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::cluster::{connect, options, run};
+use crate::cluster::{connect, options};
 
 #[test]
 fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> anyhow::Result<()> {
@@ -20,25 +20,25 @@ fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> an
         let (status, problem) = server.api()?.request("POST", "/v1/bans", Some(&ban))?;
         ensure!(status == 422 && problem.contains(reason), "{network}: {problem}");
     }
-    run(&server, "ban add ::ffff:198.18.0.1 --reason scanner")?;
-    run(&server, "ban add 2001:DB8::1 --for 2D")?;
+    server.command("ban add ::ffff:198.18.0.1 --reason scanner")?;
+    server.command("ban add 2001:DB8::1 --for 2D")?;
     let banned = ["198.18.0.1", "::ffff:198.18.0.1", "2001:db8::ffff"];
     wait("the bans apply", || Ok(banned.iter().all(|client| connect(&server, client).is_none())))?;
-    ensure!(connect(&server, "198.18.0.2").is_some() && run(&server, "ban list")?.contains("scanner"));
-    run(&server, "ban remove 198.18.0.1")?;
-    run(&server, "ban add 198.18.0.3 --for 1s")?;
+    ensure!(connect(&server, "198.18.0.2").is_some() && server.command("ban list")?.contains("scanner"));
+    server.command("ban remove 198.18.0.1")?;
+    server.command("ban add 198.18.0.3 --for 1s")?;
     wait("the bans have ended", || {
-        Ok(connect(&server, "198.18.0.1").is_some() && !run(&server, "ban list")?.contains("198.18"))
+        Ok(connect(&server, "198.18.0.1").is_some() && !server.command("ban list")?.contains("198.18"))
     })
 }
 
 #[test]
 fn without_a_majority_bans_stay_and_counts_are_shared_later() -> anyhow::Result<()> {
     let mut a = Server::member("a", options(""))?;
-    run(&a, "create-cluster")?;
+    a.command("create-cluster")?;
     a.restart()?;
     a.add_accounts(&["ann"])?;
-    run(&a, "policy set protection.messages_per_hour 1")?;
+    a.command("policy set protection.messages_per_hour 1")?;
     let (mut b, mut c) = (Server::member("b", options(""))?, Server::member("c", options(""))?);
     a.add_node(&mut b)?;
     a.add_node(&mut c)?;
@@ -46,7 +46,7 @@ fn without_a_majority_bans_stay_and_counts_are_shared_later() -> anyhow::Result<
         let status: Value = serde_json::from_slice(&a.try_cli(&["status", "--json"], "")?.stdout)?;
         Ok(status["groups"].as_array().is_some_and(|all| all.iter().all(|group| group["voters"][2].is_string())))
     })?;
-    run(&b, "ban add 198.18.0.1")?;
+    b.command("ban add 198.18.0.1")?;
     wait("the ban applies", || Ok(connect(&a, "198.18.0.1").is_none()))?;
     let mail = |gateway: &Server| {
         Dialogue::submission(gateway.address("submission"), "ann")?.say(&format!("MAIL FROM:<{}>", address("ann")))
@@ -59,7 +59,7 @@ fn without_a_majority_bans_stay_and_counts_are_shared_later() -> anyhow::Result<
     b.restart()?;
     // A gateway that knows a new ban has exchanged its counts since. Those of the outage take two exchanges.
     for (gateway, client) in [(&a, "198.18.0.3"), (&a, "198.18.0.4"), (&b, "198.18.0.5")] {
-        wait("the ban is stored", || Ok(run(&b, &format!("ban add {client}")).is_ok()))?;
+        wait("the ban is stored", || Ok(b.command(&format!("ban add {client}")).is_ok()))?;
         wait("the ban applies", || Ok(connect(gateway, client).is_none()))?;
     }
     ensure!(mail(&b)?.contains("too many messages"));

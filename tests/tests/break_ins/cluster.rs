@@ -21,11 +21,6 @@ pub(crate) fn gateways(store: &Server, options: &Options) -> Vec<Server> {
     ["a", "b", "c"].map(|name| store.start_gateway(name, options.clone()).unwrap()).into()
 }
 
-/// Runs a command whose words have no spaces.
-pub(crate) fn run(server: &Server, words: &str) -> anyhow::Result<String> {
-    server.cli(&words.split(' ').collect::<Vec<_>>(), "")
-}
-
 /// `None` if the client is turned away.
 pub(crate) fn connect(gateway: &Server, client: &str) -> Option<Dialogue> {
     let mut imap = Dialogue::connect_within(gateway.address("proxied"), PATIENCE).unwrap();

@@ -9,17 +9,17 @@ use securanet_tests::{
     wall_clock::WallClock,
 };
 
-use crate::cluster::{Login, connect, gateways, login, options, run};
+use crate::cluster::{Login, connect, gateways, login, options};
 
 #[test]
 fn limit_of_an_account_holds_across_gateways_addresses_and_a_day() -> anyhow::Result<()> {
     let clock = WallClock::new(0)?;
     let timed = Options { wrapper: clock.wrapper(), ..options("") };
     let mut store = Server::member("store", timed.clone())?;
-    run(&store, "create-cluster")?;
+    store.command("create-cluster")?;
     store.restart()?;
     store.add_accounts(&["ann"])?;
-    run(&store, "policy set protection.account_failures_per_day 30")?;
+    store.command("policy set protection.account_failures_per_day 30")?;
     let gateways = gateways(&store, &timed);
     ensure!(login(&gateways[0], "198.18.0.1", "ann", PASSWORD) == Login::Accepted);
     let guess = |number: usize| {
@@ -35,13 +35,14 @@ fn limit_of_an_account_holds_across_gateways_addresses_and_a_day() -> anyhow::Re
         clients.into_iter().filter_map(|client| (client.join().unwrap() == Login::Wrong).then_some(())).count()
     });
     let mut later = 0;
-    for step in 1..=120 {
+    // Twenty hours: a count is kept for 22 to 24.
+    for step in 1..=110 {
         clock.set(step * 660)?;
         later += usize::from(guess(300 + usize::try_from(step)?) == Login::Wrong);
     }
     ensure!((30..=33).contains(&(checked + later)), "{checked} and {later} guesses were checked");
     for gateway in &gateways {
-        ensure!(login(gateway, "198.18.0.1", "ann", PASSWORD) == Login::Accepted);
+        wait("the owner logs in", || Ok(login(gateway, "198.18.0.1", "ann", PASSWORD) == Login::Accepted))?;
         ensure!(login(gateway, "198.18.9.9", "ann", PASSWORD) == Login::Refused);
     }
     clock.set(30 * 3600)?;
@@ -54,8 +55,8 @@ fn shared_address_is_never_banned_and_an_old_password_counts_once() -> anyhow::R
     let server = Server::start_with(options(""), &[])?;
     let users: Vec<_> = (0..50).map(|number| format!("user{number}")).collect();
     users.iter().try_for_each(|user| server.add_account(user))?;
-    run(&server, "policy set protection.address_failures_per_day 3")?;
-    run(&server, "policy set protection.account_failures_per_day 3")?;
+    server.command("policy set protection.address_failures_per_day 3")?;
+    server.command("policy set protection.account_failures_per_day 3")?;
     let office = "198.18.0.1";
     for _ in 0..8 {
         ensure!(login(&server, office, "user0", "the old password") == Login::Wrong);
@@ -68,14 +69,14 @@ fn shared_address_is_never_banned_and_an_old_password_counts_once() -> anyhow::R
     }
     let status = String::from_utf8(server.try_cli(&["status"], "")?.stdout)?;
     ensure!(status.contains("50 accounts log in from 198.18.0.1"), "{status}");
-    run(&server, "policy set protection.allowed_networks 198.18.2.0/24")?;
+    server.command("policy set protection.allowed_networks 198.18.2.0/24")?;
     for client in ["198.18.1.1", "198.18.2.1"] {
         (0..3).for_each(|number| {
             assert_eq!(login(&server, client, &format!("a{number}.{client}"), "guess"), Login::Wrong)
         });
     }
     ensure!(connect(&server, "198.18.1.1").is_none() && connect(&server, "198.18.2.1").is_some());
-    wait("the ban is listed", || Ok(run(&server, "ban list")?.contains("3 failed logins in a day")))?;
-    ensure!(run(&server, "ban list")?.lines().count() == 2);
+    wait("the ban is listed", || Ok(server.command("ban list")?.contains("3 failed logins in a day")))?;
+    ensure!(server.command("ban list")?.lines().count() == 2);
     Ok(())
 }

@@ -75,7 +75,7 @@ bench: ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes s
 bench-reading: ## IMAP benchmark beside Dovecot; prints two tables (wants root, takes some minutes)
 	tests/bench/reading.sh
 
-bench-authentication: ## CPU time of delivery with and without SPF and DMARC; prints a table (needs root, takes two minutes)
+bench-authentication: ## CPU time of delivery with and without SPF and DMARC; prints a table (needs root, takes five minutes)
 	tests/bench/authentication.sh
 
 bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prints a table (takes a minute)

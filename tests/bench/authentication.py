@@ -45,7 +45,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--securanet", required=True, help="the binary to measure")
     parser.add_argument("--load", required=True, help="the generator")
-    parser.add_argument("--rounds", type=int, default=5, help="number of measurements")
+    parser.add_argument("--rounds", type=int, default=9, help="number of measurements")
     parser.add_argument("--messages", type=int, default=12_000, help="messages in each")
     options = parser.parse_args()
     for words in ("link set lo up", f"addr add {DNS}/32 dev lo", f"addr add {HOST}/32 dev lo"):
@@ -58,7 +58,7 @@ def main():
         corpus = text.prepare(f"{base}/text", options.messages * 4096 + (1 << 20))
         rows = {"checked": [], "unchecked": []}
         for number in range(options.rounds):
-            for name, measured in rows.items():
+            for name, measured in sorted(rows.items(), reverse=number % 2 == 1):
                 server = Server(f"{base}/{name}-{number}", options.securanet, name)
                 measured.append(delivery.measure_fresh(server, (4, 10, options.messages, corpus, options.load, 0)))
                 with open(f"{server.folder}/log") as log:

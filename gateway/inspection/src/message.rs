@@ -90,8 +90,11 @@ impl Collector {
     }
 
     fn begin_body(&mut self) {
-        let header = if self.hashes_body { &self.header[..] } else { &[] };
-        let parsed = AuthenticatedMessage::parse_with_opts(header, None, false).unwrap_or_default();
+        if !self.hashes_body || !may_be_signed(&self.header) {
+            self.hashers = Some(Vec::new());
+            return;
+        }
+        let parsed = AuthenticatedMessage::parse_with_opts(&self.header, None, false).unwrap_or_default();
         let is_used = |form: &Canonicalization| {
             parsed.dkim_headers.iter().any(|field| field.header.cb == *form)
                 || parsed.ams_headers.last().is_some_and(|field| field.header.cb == *form)
@@ -109,4 +112,10 @@ impl Collector {
             hashers.map(|(form, hasher)| (form, hasher.finish().0.complete().as_ref().to_vec())).collect();
         Message { header: self.header, is_too_large: self.is_too_large, body_hashes, _permit: self.permit }
     }
+}
+
+/// Whether the name of a signature's field occurs anywhere; much faster than parsing the header.
+fn may_be_signed(header: &[u8]) -> bool {
+    let is_name = |at: usize| header.get(at..at + 10).is_some_and(|name| name.eq_ignore_ascii_case(b"-signature"));
+    memchr::memchr_iter(b'-', header).any(is_name)
 }

@@ -76,6 +76,12 @@ pub fn one_line(text: &str) -> String {
     text.trim().chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
+/// Whether a name is a domain or below it; both are in lower case.
+#[must_use]
+pub fn is_within(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
 /// The sender of a message from outside the organisation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outsider {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use securanet_gateway::{
-    inspection::{Arrival, Finding, Rule},
+    inspection::{Arrival, Finding, Rule, is_within},
     model::{
         UnixMillis,
         dmarc_report::{Disposition, DmarcCounts, DmarcRow},
@@ -11,6 +11,7 @@ use securanet_gateway::{
             Policy,
             filter::{DMARC_FAIL, DMARC_REJECT, DNS_ERROR, FORGED_OWN_DOMAIN, INVALID_FROM, LARGE_HEADER},
         },
+        tls_report::day_of,
     },
 };
 
@@ -98,7 +99,7 @@ impl Checked {
             requested: if dmarc.entry.verdict == Verdict::Fail { dmarc.requested } else { Disposition::None },
             disposition: Disposition::None,
         };
-        Some(DmarcCounts { day: u32::try_from(now.seconds() / 86_400).ok()?, domain, record, rows: vec![(row, 1)] })
+        Some(DmarcCounts { day: day_of(now), domain, record, rows: vec![(row, 1)] })
     }
 
     fn identifiers(&self) -> impl Iterator<Item = &Entry> {
@@ -116,9 +117,7 @@ impl Checked {
 
     /// Whether SPF or DKIM has passed for a domain or a name below it, or was not checked.
     fn may_be_authentic(&self, domain: &str) -> bool {
-        let is_below = |entry: &&Entry| {
-            entry.domain().strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-        };
+        let is_below = |entry: &&Entry| is_within(entry.domain(), domain);
         self.identifiers().filter(is_below).any(|entry| matches!(entry.verdict, Verdict::Pass | Verdict::TempError))
     }
 }

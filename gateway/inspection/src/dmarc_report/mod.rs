@@ -13,6 +13,7 @@ use securanet_gateway::{
     client::{StoreClient, request_id},
     clock,
     connection::Shutdown,
+    inspection::is_within,
     model::{
         Address, DomainName, Freshness, GroupId, StoreError, TenantId,
         directory::DirectoryReply,
@@ -134,9 +135,8 @@ impl Reporter {
         let mut recipients = Vec::new();
         for address in document::addresses(counts) {
             let (host, domain) = (address.domain().as_str(), counts.domain.as_str());
-            let is_own = host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
             let consent = format!("{domain}._report._dmarc.{host}");
-            if is_own
+            if is_within(host, domain)
                 || self.checks.0.dns.text_records(&consent).await?.iter().any(|text| text.starts_with(b"v=DMARC1"))
             {
                 recipients.push(address);

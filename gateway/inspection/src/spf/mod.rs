@@ -242,6 +242,5 @@ fn is_name(name: &str) -> bool {
 }
 
 fn is_within(name: &str, domain: &str) -> bool {
-    let (name, domain) = (name.to_ascii_lowercase(), domain.to_ascii_lowercase());
-    name.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    securanet_gateway::inspection::is_within(&name.to_ascii_lowercase(), &domain.to_ascii_lowercase())
 }

@@ -1,7 +1,7 @@
 //! Chooses the action for one copy of a message, from the findings and the policies of its recipient.
 
 use securanet_gateway::{
-    inspection::{Finding, Report, Rule},
+    inspection::{Finding, Report, Rule, is_within},
     model::{
         DomainName,
         policy::{
@@ -125,11 +125,8 @@ impl Judge<'_> {
     fn is_exempt(&self, scopes: Scopes) -> bool {
         let Some(outsider) = &self.report.outsider else { return true };
         let lists = |policy, name: Option<&DomainName>| {
-            let is_within = |listed: &DomainName| {
-                let rest = name.and_then(|name| name.as_str().strip_suffix(listed.as_str()));
-                rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-            };
-            policy::domains_of(self.settings.value(policy, scopes)).iter().flatten().any(is_within)
+            let covers = |listed: &DomainName| name.is_some_and(|name| is_within(name.as_str(), listed.as_str()));
+            policy::domains_of(self.settings.value(policy, scopes)).iter().flatten().any(covers)
         };
         let networks = policy::networks_of(self.settings.value(&EXEMPT_NETWORKS, scopes)).unwrap_or_default();
         networks.iter().any(|network| network.to_canonical().contains(outsider.address))

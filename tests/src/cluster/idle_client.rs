@@ -227,4 +227,24 @@ mod tests {
         drop(session);
         server.join().unwrap();
     }
+
+    #[test]
+    fn changes_that_are_reported_with_a_refusal_are_applied() {
+        let (mut session, server) = server(&[
+            (
+                "t1 UID FETCH 1:* (UID FLAGS MODSEQ)",
+                "* 1 FETCH (UID 4 FLAGS () MODSEQ (7))\n* 2 FETCH (UID 5 FLAGS () MODSEQ (8))\nt1 OK\n",
+            ),
+            ("t2 UID FETCH 4:5 (ENVELOPE)", "* VANISHED 4\nt2 NO [UNAVAILABLE] not now\n"),
+            ("t3 UID FETCH 6:* (UID FLAGS MODSEQ)", "* VANISHED 5\nt3 NO [UNAVAILABLE] not now\n"),
+        ]);
+        let mut cache = Cache::new(INBOX);
+        cache.has_unfetched = true;
+        for _ in ["ENVELOPE", "FLAGS"] {
+            assert!(matches!(session.turn(&mut cache), Err(SessionError::Unavailable(error)) if error.is::<Refusal>()));
+        }
+        assert!(cache.is_empty() && cache.has_unfetched, "{cache:?}");
+        drop(session);
+        server.join().unwrap();
+    }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::refusals::permanent_refusal;
 use crate::{
-    dialogue::Dialogue,
+    dialogue::{Dialogue, demand},
     imap::{Row, code, numbers},
 };
 
@@ -87,7 +87,7 @@ impl Cache {
             self.messages.clear();
             self.ids.clear();
             self.has_unfetched = false;
-            self.apply(&imap.imap_ok("UID FETCH 1:* (UID FLAGS MODSEQ)")?)?;
+            self.fetch(imap, "1:* (UID FLAGS MODSEQ)")?;
         } else {
             if validity != self.validity {
                 return broken(format!("P3: UIDVALIDITY of {} was {} and is {validity}", self.mailbox, self.validity));
@@ -135,9 +135,9 @@ impl Cache {
     /// # Errors
     /// [`SessionError`]; the messages stay announced.
     pub fn follow(&mut self, imap: &mut Dialogue) -> SessionResult<()> {
-        let rows = imap.imap_ok(&format!("UID FETCH {}:* (UID FLAGS MODSEQ)", self.uid_next))?;
         self.has_unfetched = false;
-        self.apply(&rows)?;
+        let arguments = format!("{}:* (UID FLAGS MODSEQ)", self.uid_next);
+        self.fetch(imap, &arguments).inspect_err(|_| self.has_unfetched = true)?;
         let last = self.messages.last_key_value().map_or(0, |(uid, _)| u64::from(*uid));
         if !self.has_unfetched {
             self.uid_next = self.uid_next.max(last + 1);
@@ -148,6 +148,16 @@ impl Cache {
     /// Whether the copy has no messages.
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
+    }
+
+    /// Sends UID FETCH and applies the untagged responses, also if the command fails: the server reports each change
+    /// only once (RFC 9051 2.2.2).
+    fn fetch(&mut self, imap: &mut Dialogue, arguments: &str) -> SessionResult<Vec<String>> {
+        let command = format!("UID FETCH {arguments}");
+        let (untagged, tagged) = imap.imap_say(&command)?;
+        self.apply(&untagged)?;
+        demand(&command, &tagged, "OK")?;
+        Ok(untagged)
     }
 
     fn apply_row(&mut self, row: &Row) -> SessionResult<()> {
@@ -173,8 +183,7 @@ impl Cache {
     fn learn_ids(&mut self, imap: &mut Dialogue) -> SessionResult<()> {
         let unknown: Vec<u32> = self.messages.keys().filter(|uid| !self.ids.contains_key(uid)).copied().collect();
         let (Some(first), Some(last)) = (unknown.first(), unknown.last()) else { return Ok(()) };
-        let rows = imap.imap_ok(&format!("UID FETCH {first}:{last} (ENVELOPE)"))?;
-        self.apply(&rows)?;
+        let rows = self.fetch(imap, &format!("{first}:{last} (ENVELOPE)"))?;
         for row in rows.iter().filter_map(|line| Row::parse(line)) {
             let id = row.text.split('<').nth(1).and_then(|rest| rest.split('>').next());
             match (row.uid, id) {

@@ -1,8 +1,8 @@
 //! Receives appends and heartbeats of other nodes.
 //!
 //! Each session of a connection has a task of its own, so that a group whose disk or gate is slow delays no other; the
-//! connection's task only distributes frames. The queue of a session is as long as the sender's window. A sender that
-//! exceeds it is refused.
+//! connection's task only distributes frames. The queue of a session has room for the sender's window, besides commit
+//! notifications, which the window does not count. A sender that fills it is refused.
 
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 
@@ -99,10 +99,8 @@ pub(super) async fn appends(
             }
             if let Some(inbound) = sessions.get(&append.group).filter(|inbound| inbound.session == append.session) {
                 let (session, group) = (append.session, append.group);
-                // A commit notification that finds no room is repeated by the next heartbeat.
-                if let Err(mpsc::error::TrySendError::Full(append)) = inbound.queue.try_send(append)
-                    && !append.entries.is_empty()
-                {
+                let has_entries = !append.entries.is_empty();
+                if let Some(append) = inbound.queue.push(append, has_entries) {
                     refuse(&replies, &append, "more appends in flight than the window allows".to_owned()).await;
                     tracing::warn!(from = %from, %group, session, "peer exceeded the append window, session closed");
                     sessions.remove(&group);
@@ -256,7 +254,7 @@ async fn refuse(replies: &mpsc::Sender<QueuedReply>, append: &Append, why: Strin
 /// A group's session.
 struct Inbound {
     session: u64,
-    queue: mpsc::Sender<Append>,
+    queue: Queue<Append>,
     _task: AbortOnDrop,
 }
 
@@ -268,11 +266,30 @@ impl Inbound {
         replies: &mpsc::Sender<QueuedReply>,
     ) -> Result<Self, String> {
         let group = group_for(router, first)?;
-        let (queue, waiting) = mpsc::channel(WINDOW_REQUESTS);
+        let (queue, waiting) = Queue::new();
         let session = first.session;
         let session_replies = SessionReplies { session, replica: group.replica_id(), replies: replies.clone() };
         let task = tokio::spawn(run(group, from, waiting, session_replies));
         Ok(Self { session, queue, _task: AbortOnDrop(task) })
+    }
+}
+
+/// The appends of a session that wait for its task.
+struct Queue<T>(mpsc::Sender<T>);
+
+impl<T> Queue<T> {
+    fn new() -> (Self, mpsc::Receiver<T>) {
+        let (queue, waiting) = mpsc::channel(2 * WINDOW_REQUESTS);
+        (Self(queue), waiting)
+    }
+
+    /// Returns an append with entries if there is no room for it. A commit notification never takes the room of the
+    /// window: it is dropped, and repeated by the next heartbeat.
+    fn push(&self, append: T, has_entries: bool) -> Option<T> {
+        if !has_entries && self.0.capacity() <= WINDOW_REQUESTS {
+            return None;
+        }
+        if let Err(mpsc::error::TrySendError::Full(append)) = self.0.try_send(append) { Some(append) } else { None }
     }
 }
 
@@ -383,5 +400,21 @@ fn blobs_of(entry: &Entry) -> &[BlobId] {
     match &entry.payload {
         EntryPayload::Normal(proposed) => proposed.blobs(),
         EntryPayload::Blank | EntryPayload::Membership(_) => &[],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a follower that was behind closed the sessions of a leader that kept to its window.
+    #[test]
+    fn commit_notifications_leave_room_for_the_whole_window() {
+        let (queue, _waiting) = Queue::new();
+        for request in 0..WINDOW_REQUESTS {
+            (0..3).for_each(|_| assert_eq!(queue.push(request, false), None));
+            assert_eq!(queue.push(request, true), None);
+        }
+        assert!((0..=WINDOW_REQUESTS).any(|request| queue.push(request, true).is_some()), "the queue has no limit");
     }
 }

@@ -6,6 +6,7 @@
 //! itself provides its own implementation.
 
 mod admission;
+pub mod body_hash;
 mod certificate;
 pub mod client;
 pub mod clock;

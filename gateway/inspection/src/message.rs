@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use mail_auth::{
-    AuthenticatedMessage,
-    common::crypto::{HashContext, HashImpl, Sha256},
-    dkim::{Canonicalization, canonicalize::BodyHasher},
-};
+use mail_auth::{AuthenticatedMessage, dkim::Canonicalization};
+use securanet_gateway::body_hash::BodyHash;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A larger header is not checked.
@@ -45,7 +42,7 @@ pub(crate) struct Collector {
     hashes_body: bool,
     is_too_large: bool,
     /// `Some` after the header.
-    hashers: Option<Vec<(Canonicalization, BodyHasher<<Sha256 as HashImpl>::Context>)>>,
+    hashers: Option<Vec<(Canonicalization, BodyHash)>>,
     large_headers: Arc<Semaphore>,
     permit: Option<OwnedSemaphorePermit>,
 }
@@ -69,7 +66,7 @@ impl Collector {
             self.push_header(line);
             bytes = rest;
         }
-        self.hashers.iter_mut().flatten().for_each(|(_, hasher)| hasher.write(bytes));
+        self.hashers.iter_mut().flatten().for_each(|(_, hasher)| hasher.push(bytes));
     }
 
     fn push_header(&mut self, line: &[u8]) {
@@ -100,7 +97,8 @@ impl Collector {
                 || parsed.ams_headers.last().is_some_and(|field| field.header.cb == *form)
         };
         let forms = [Canonicalization::Simple, Canonicalization::Relaxed].into_iter().filter(is_used);
-        self.hashers = Some(forms.map(|form| (form, BodyHasher::new(Sha256::hasher(), form, 0))).collect());
+        let hasher = |form| if form == Canonicalization::Simple { BodyHash::simple() } else { BodyHash::relaxed() };
+        self.hashers = Some(forms.map(|form| (form, hasher(form))).collect());
     }
 
     pub(crate) fn finish(mut self) -> Message {
@@ -108,8 +106,7 @@ impl Collector {
             self.begin_body();
         }
         let hashers = self.hashers.into_iter().flatten();
-        let body_hashes =
-            hashers.map(|(form, hasher)| (form, hasher.finish().0.complete().as_ref().to_vec())).collect();
+        let body_hashes = hashers.map(|(form, hasher)| (form, hasher.finish().as_ref().to_vec())).collect();
         Message { header: self.header, is_too_large: self.is_too_large, body_hashes, _permit: self.permit }
     }
 }

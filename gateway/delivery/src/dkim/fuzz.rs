@@ -1,9 +1,10 @@
 //! Fuzz target for DKIM canonicalization of header fields and bodies.
 
 use aws_lc_rs::digest;
+use securanet_gateway::body_hash::BodyHash;
 
 use super::{
-    canonical::{self, Body},
+    canonical,
     header::{author_domain, fields},
 };
 
@@ -27,7 +28,7 @@ pub(crate) fn check(data: &[u8]) {
     }
     let _ = author_domain(data);
     let body = whole_lines(data);
-    let mut hash = Body::new();
+    let mut hash = BodyHash::relaxed();
     body.chunks(usize::from(*step).max(1)).for_each(|piece| hash.push(piece));
     let expect = digest::digest(&digest::SHA256, &relaxed_body(&body));
     assert_eq!(hash.finish().as_ref(), expect.as_ref());

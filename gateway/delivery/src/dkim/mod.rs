@@ -17,11 +17,12 @@ use std::sync::Arc;
 
 use memchr::memmem;
 use securanet_gateway::{
+    body_hash::BodyHash,
     model::{DomainName, StoreError},
     signing::KeyError,
 };
 
-use self::{canonical::Body, header::fields, signature::Signing};
+use self::{header::fields, signature::Signing};
 pub use self::{signature::DomainKey, signer::Signer};
 use crate::outgoing::Outgoing;
 
@@ -99,7 +100,7 @@ impl Opened {
         if self.header.len() > HEADER_BYTES_MAX {
             return Err(SignError::HeaderTooLong);
         }
-        let mut body = Body::new();
+        let mut body = BodyHash::relaxed();
         body.push(&self.body);
         self.body = Vec::new();
         while let Some(piece) = self.outgoing.next().await? {

@@ -100,6 +100,8 @@ pub struct Outsider {
 pub struct Report {
     /// Header fields for the copies, each with its CRLF.
     pub fields: String,
+    /// The results of authentication in one line, for the log.
+    pub results: Option<String>,
     /// The findings.
     pub findings: Vec<Finding>,
     /// The sender, if it is known to be outside.

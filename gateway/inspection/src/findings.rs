@@ -99,7 +99,7 @@ impl Checked {
             requested: if dmarc.entry.verdict == Verdict::Fail { dmarc.requested } else { Disposition::None },
             disposition: Disposition::None,
         };
-        Some(DmarcCounts { day: day_of(now), domain, record, rows: vec![(row, 1)] })
+        Some(DmarcCounts { day: day_of(now), domain, record: record.to_string(), rows: vec![(row, 1)] })
     }
 
     fn identifiers(&self) -> impl Iterator<Item = &Entry> {

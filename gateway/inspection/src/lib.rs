@@ -198,13 +198,13 @@ impl Shared {
         };
         let checked = self.verifier.check(message, spf, (&first, &second)).await;
         checked.entries.iter().for_each(metric::checked);
-        tracing::info!(mail = arrival.id, results = results::summary(&checked.entries), "message authenticated");
         // A private address is a device of the organisation, or a load balancer that hides the client.
         let report = match client.filter(|(address, _)| relay::is_public(*address)) {
             Some((address, _)) => self.judge(arrival, address, &checked, &second).await,
             None => Report::default(),
         };
-        Report { fields: results::field(id, checked.entries), ..report }
+        let results = Some(results::summary(&checked.entries));
+        Report { fields: results::field(id, checked.entries), results, ..report }
     }
 
     /// The report on a message from outside, without its fields.

@@ -8,9 +8,11 @@
 //! | `securanet_filter_down` | gauge: filter | 1 while the filter fails its test, so that it checks no mail, else 0 |
 //! | `securanet_filter_trained_total` | counter: filter, class | messages with which rspamd was trained: `spam` or `ham` |
 
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use std::sync::OnceLock;
 
-use crate::results::Entry;
+use metrics::{Counter, counter, describe_counter, describe_gauge, gauge};
+
+use crate::results::{Entry, Method, Verdict};
 
 const RESULTS: &str = "securanet_authentication_results_total";
 const RESOLVER_DOWN: &str = "securanet_authentication_resolver_down";
@@ -29,7 +31,10 @@ pub fn describe() {
 }
 
 pub(crate) fn checked(entry: &Entry) {
-    counter!(RESULTS, "method" => entry.method.name(), "result" => entry.verdict.name()).increment(1);
+    static COUNTERS: [[OnceLock<Counter>; Verdict::COUNT]; Method::COUNT] =
+        [const { [const { OnceLock::new() }; Verdict::COUNT] }; Method::COUNT];
+    let register = || counter!(RESULTS, "method" => entry.method.name(), "result" => entry.verdict.name());
+    COUNTERS[entry.method as usize][entry.verdict as usize].get_or_init(register).increment(1);
 }
 
 pub(crate) fn resolver_down(is_down: bool) {

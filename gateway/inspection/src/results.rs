@@ -1,11 +1,11 @@
 //! The results of the checks, and their header field (RFC 8601 2.2).
 
-use std::fmt::{self, Display};
-
 use securanet_gateway::model::DomainName;
 
 /// Each copy of a message has the field, so further DKIM results are left out above this size.
 const FIELD_BYTES: usize = 512;
+/// The results of most messages fit into this size.
+const USUAL_BYTES: usize = 256;
 
 /// A result (RFC 8601 2.7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +29,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
+    pub(crate) const COUNT: usize = Self::PermError as usize + 1;
+
     /// Its keyword.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -54,6 +56,8 @@ pub(crate) enum Method {
 }
 
 impl Method {
+    pub(crate) const COUNT: usize = Self::Arc as usize + 1;
+
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Spf => "spf",
@@ -95,24 +99,29 @@ impl Entry {
     }
 }
 
-impl Display for Entry {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}={}", self.method.name(), self.verdict.name())?;
-        self.reason.iter().try_for_each(|reason| write!(out, " reason=\"{reason}\""))?;
-        self.subject.iter().try_for_each(|(property, domain)| write!(out, " {property}={}", domain.as_str()))
+/// Appends the results with a separator between them.
+fn write(entries: &[Entry], separator: &str, out: &mut String) {
+    for (at, entry) in entries.iter().enumerate() {
+        out.extend([if at == 0 { "" } else { separator }, entry.method.name(), "=", entry.verdict.name()]);
+        out.extend(entry.reason.iter().flat_map(|reason| [" reason=\"", reason, "\""]));
+        out.extend(entry.subject.iter().flat_map(|(property, domain)| [" ", property, "=", domain.as_str()]));
     }
 }
 
 /// All results in one line, for the log.
 pub(crate) fn summary(entries: &[Entry]) -> String {
-    entries.iter().map(Entry::to_string).collect::<Vec<_>>().join("; ")
+    let mut line = String::with_capacity(USUAL_BYTES);
+    write(entries, "; ", &mut line);
+    line
 }
 
 /// The field with its CRLF. The least important DKIM results are the last ones.
 pub(crate) fn field(id: &DomainName, mut entries: Vec<Entry>) -> String {
     loop {
-        let lines: Vec<_> = entries.iter().map(Entry::to_string).collect();
-        let field = format!("Authentication-Results: {};\r\n\t{}\r\n", id.as_str(), lines.join(";\r\n\t"));
+        let mut field = String::with_capacity(USUAL_BYTES);
+        field.extend(["Authentication-Results: ", id.as_str(), ";\r\n\t"]);
+        write(&entries, ";\r\n\t", &mut field);
+        field.push_str("\r\n");
         let further = (0..entries.len()).filter(|at| entries[*at].method == Method::Dkim).skip(1).last();
         match further {
             Some(at) if field.len() > FIELD_BYTES => entries.remove(at),

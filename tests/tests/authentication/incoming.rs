@@ -102,6 +102,36 @@ fn rfc_6376_only_strong_signatures_of_the_whole_message_count() {
 }
 
 #[test]
+fn rfc_6376_3_4_white_space_is_canonicalized_as_by_dkimpy() {
+    in_network(|| {
+        let world = World::start("")?;
+        world.only_record()?;
+        let subjects = ["", " ", "a", "\ta \t b ", "\r\n a", " a \r\n \r\n\tb", " a :b", " \u{e4}\u{a0}"];
+        let bodies = [
+            "\r\n",
+            " \r\n",
+            "a\r\n \r\n",
+            "a\r\n\r\n\t\r\n\r\n",
+            " a \t b \r\n",
+            "\r\n \r\na\r\n",
+            "a \x0c\r\n",
+            "\u{e4}\u{a0}\r\n",
+        ];
+        for (subject, body) in subjects.iter().zip(bodies) {
+            let plain = format!("From: s@strict.example\r\nSubject:{subject}\r\n\r\n{body}");
+            for how in [RSA, "rsa rsa-sha256 simple/simple"] {
+                let found = world.results(OTHER, "s@strict.example", &world.sign(&plain, "strict.example", how)?)?;
+                ensure!(verdicts(&found) == "fail pass pass", "{how}: {found} for {plain:?}");
+            }
+        }
+        let logged =
+            |line: &str| line.contains("outcome=\"kept\"") && line.contains("dkim=pass header.d=strict.example");
+        ensure!(world.server.log().lines().filter(|line| logged(line)).count() == 2 * bodies.len());
+        Ok(())
+    });
+}
+
+#[test]
 fn rfc_8601_forged_results_are_replaced_also_behind_a_relay() {
     in_network(|| {
         let world = World::start(

@@ -1,5 +1,7 @@
 //! Chooses the DKIM signatures that count (RFC 6376, RFC 8301), and names their results.
 
+use std::sync::LazyLock;
+
 use mail_auth::{
     AuthenticatedMessage, DkimOutput, DkimResult, Error, Txt,
     common::{
@@ -12,7 +14,7 @@ use mail_auth::{
 };
 use securanet_gateway::model::DomainName;
 
-use super::records::{MISSING, Records};
+use super::records::{Parser, Record, Records};
 use crate::{
     Resolver,
     message::Message,
@@ -24,6 +26,8 @@ const SIGNATURES_MAX: usize = 10;
 pub(super) const SIGNED_FIELDS_MAX: usize = 200;
 /// An RSA signature has the size of its key.
 pub(super) const RSA_BYTES_MIN: usize = 1024 / 8;
+
+static PARSER: LazyLock<Parser> = LazyLock::new(|| Parser::new(first_key));
 
 /// Leaves the signatures to verify in the message, those of the author's domain first. Returns the results of others.
 pub(super) fn prepare(
@@ -74,10 +78,11 @@ pub(super) async fn keys(dns: &impl Resolver, parsed: &AuthenticatedMessage<'_>,
         names.extend(parsed.as_headers.iter().map(|field| field.header.domain_key()));
         names.extend(parsed.ams_headers.last().map(|field| field.header.domain_key()));
     }
-    Records::fetch(dns, names, |texts| {
-        texts.iter().find_map(|text| DomainKey::parse(text).ok()).map_or(MISSING, Txt::from)
-    })
-    .await
+    Records::fetch(dns, names, &PARSER).await
+}
+
+fn first_key(texts: &[Vec<u8>]) -> Option<Record> {
+    texts.iter().find_map(|text| DomainKey::parse(text).ok()).map(|key| Txt::from(key).into())
 }
 
 /// All results, those of valid signatures first.

@@ -1,5 +1,7 @@
 //! DMARC (RFC 9989): fetches the records of the tree walks, and names the result.
 
+use std::sync::{Arc, LazyLock};
+
 use mail_auth::{
     AuthenticatedMessage, DkimOutput, DkimResult, DmarcResult, DnsError, Error, MessageAuthenticator, Parameters,
     SpfOutput, SpfResult, Txt,
@@ -8,7 +10,7 @@ use mail_auth::{
 };
 use securanet_gateway::model::{Address, DomainName, dmarc_report::Disposition};
 
-use super::records::{MISSING, Records};
+use super::records::{Parser, Record, Records};
 use crate::{
     Resolver, Temporary,
     results::{Entry, Method, Verdict},
@@ -19,6 +21,8 @@ const WALK_LABELS_MAX: usize = 7;
 /// Addresses that get a report.
 const REPORT_ADDRESSES_MAX: usize = 3;
 
+static PARSER: LazyLock<Parser> = LazyLock::new(|| Parser::new(only_record));
+
 /// The result of DMARC.
 pub(crate) struct Evaluation {
     pub(crate) entry: Entry,
@@ -27,7 +31,7 @@ pub(crate) struct Evaluation {
     pub(crate) is_spf_aligned: bool,
     pub(crate) is_dkim_aligned: bool,
     /// The domain and the text of the record, if it requests reports.
-    pub(crate) reported: Option<(DomainName, String)>,
+    pub(crate) reported: Option<(DomainName, Arc<str>)>,
 }
 
 /// `None` if the result would depend on SPF, which was not checked.
@@ -44,7 +48,7 @@ pub(super) async fn check(
         Some(Verdict::TempError) => SpfResult::TempError,
         _ => SpfResult::None,
     });
-    let records = Records::fetch(dns, names(author, sender, signatures), only_record).await;
+    let records = fetch(dns, author, &identifiers(author, sender, signatures)).await;
     let parameters = DmarcParameters::new(parsed, signatures, sender, &spf_output);
     let output = authenticator.verify_dmarc(Parameters::new(parameters).with_txt_cache(&records)).await;
     let verdict = match output.result() {
@@ -57,19 +61,19 @@ pub(super) async fn check(
     let applied = output.dmarc_record().and_then(|record| Some((records.owner_of(record)?, record)));
     let mut policy = output.policy();
     // mail-auth cannot query whether the subdomain exists.
-    if let Some((owner, record)) = applied
+    if let Some(((owner, _), record)) = applied
         && (verdict == Verdict::Fail && owner != author && record.np != record.sp && !record.t)
         && !dns.exists(author).await
     {
         policy = record.np;
     }
-    let reported = applied.filter(|(_, record)| !record.rua.is_empty());
+    let reported = applied.and_then(|((owner, fetched), _)| Some((owner, fetched.report_tags.clone()?)));
     Some(Evaluation {
         entry: Entry::new(Method::Dmarc, verdict).about("header.from", author),
         requested: disposition(policy),
         is_spf_aligned: *output.spf_result() == DmarcResult::Pass,
         is_dkim_aligned: *output.dkim_result() == DmarcResult::Pass,
-        reported: reported.and_then(|(owner, record)| Some((DomainName::parse(owner).ok()?, text(record)))),
+        reported: reported.and_then(|(owner, tags)| Some((DomainName::parse(owner).ok()?, tags))),
     })
 }
 
@@ -82,7 +86,7 @@ const fn disposition(policy: Policy) -> Disposition {
 }
 
 /// The tags of a record that a report needs.
-fn text(record: &Dmarc) -> String {
+fn report_tags(record: &Dmarc) -> String {
     let [p, sp, np] =
         [record.p, record.sp, record.np].map(|one| ["none", "quarantine", "reject"][disposition(one) as usize]);
     let [adkim, aspf] = [record.adkim, record.aspf].map(|mode| if mode == Alignment::Strict { 's' } else { 'r' });
@@ -94,27 +98,87 @@ fn text(record: &Dmarc) -> String {
 
 /// Whether a record applies to a domain.
 pub(crate) async fn has_record(dns: &impl Resolver, domain: &str) -> Result<bool, Temporary> {
-    let records = Records::fetch(dns, walk(domain), only_record).await;
+    let records = Records::fetch(dns, walk(domain), &PARSER).await;
     let is_found = records.all().any(|record| matches!(record, Txt::Dmarc(_)));
     let has_failed = records.all().any(|record| matches!(record, Txt::Error(Error::Dns(DnsError::Resolver(_)))));
     if has_failed && !is_found { Err(Temporary) } else { Ok(is_found) }
 }
 
-/// The names of the walks from the author's domain, and from the identifiers that may have the same organisation.
-fn names(author: &str, sender: &str, signatures: &[DkimOutput<'_>]) -> Vec<String> {
+/// The author's domain, and the identifiers that may have the same organisation.
+fn identifiers<'a>(author: &'a str, sender: &'a str, signatures: &'a [DkimOutput<'_>]) -> Vec<&'a str> {
     let counts = |output: &&DkimOutput<'_>| matches!(output.result(), DkimResult::Pass | DkimResult::TempError(_));
     let signers = signatures.iter().filter(counts).filter_map(|output| Some(output.signature()?.d.as_str()));
     let may_align = |domain: &&str| domain.rsplit('.').take(2).eq(author.rsplit('.').take(2));
-    signers.chain([author, sender]).filter(may_align).flat_map(walk).collect()
+    signers.chain([author, sender]).filter(may_align).collect()
+}
+
+/// The records of the tree walks. None is needed if the author's domain has a record and is the only identifier
+/// (4.10.2).
+async fn fetch(dns: &impl Resolver, author: &str, identifiers: &[&str]) -> Records {
+    if identifiers.iter().all(|domain| *domain == author) {
+        let own = Records::fetch(dns, vec![record_name(author)], &PARSER).await;
+        if own.all().any(|record| !matches!(record, Txt::Error(Error::Dns(DnsError::InvalidRecordType)))) {
+            return own.complete();
+        }
+    }
+    Records::fetch(dns, identifiers.iter().copied().flat_map(walk).collect(), &PARSER).await
+}
+
+fn record_name(domain: &str) -> String {
+    ["_dmarc.", domain, "."].concat()
 }
 
 fn walk(domain: &str) -> Vec<String> {
     let parents = domain.rmatch_indices('.').take(WALK_LABELS_MAX).map(|(dot, _)| &domain[dot + 1..]);
-    parents.chain([domain]).map(|name| format!("_dmarc.{name}.")).collect()
+    parents.chain([domain]).map(record_name).collect()
 }
 
 /// Several records at one name are all ignored (4.10).
-fn only_record(texts: &[Vec<u8>]) -> Txt {
+fn only_record(texts: &[Vec<u8>]) -> Option<Record> {
     let mut records = texts.iter().filter_map(|text| Dmarc::parse(text).ok());
-    records.next().filter(|_| records.next().is_none()).map_or(MISSING, Txt::from)
+    let record = records.next().filter(|_| records.next().is_none())?;
+    let report_tags = (!record.rua.is_empty()).then(|| report_tags(&record).into());
+    Some(Record { txt: record.into(), report_tags })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use parking_lot::Mutex;
+    use securanet_dns::{Kind, Value};
+
+    use super::*;
+
+    /// `a.example` has this record; the queried names are collected.
+    struct Zone(&'static str, Mutex<Vec<String>>);
+
+    impl Resolver for Zone {
+        async fn lookup(&self, name: &str, _: Kind) -> Result<Vec<Value>, Temporary> {
+            self.1.lock().push(name.replace("_dmarc.", ""));
+            Ok(Vec::from_iter((name == "_dmarc.a.example").then(|| Value::Text(self.0.into()))))
+        }
+    }
+
+    /// The policy that was found, and the queried names.
+    fn fetched(record: &'static str, identifiers: &[&str]) -> (Policy, String) {
+        let zone = Zone(record, Mutex::default());
+        let records = fetch(&zone, identifiers[0], identifiers).now_or_never().unwrap();
+        let policy = records.all().find_map(|txt| if let Txt::Dmarc(dmarc) = txt { Some(dmarc.p) } else { None });
+        (policy.unwrap(), zone.1.into_inner().join(" "))
+    }
+
+    #[test]
+    fn rfc_9989_4_10_2_tree_is_walked_only_if_the_result_depends_on_it() {
+        let queried = |identifiers: &[&str]| fetched("v=DMARC1; p=none", identifiers).1;
+        assert_eq!(queried(&["a.example", "a.example"]), "a.example");
+        assert_eq!(queried(&["a.example", "b.a.example"]), "a.example b.a.example example");
+        assert!(queried(&["b.a.example"]).ends_with("a.example b.a.example example"));
+    }
+
+    #[test]
+    fn changed_record_is_parsed_again() {
+        for (record, policy) in [("v=DMARC1; p=none", Policy::None), ("v=DMARC1; p=reject", Policy::Reject)] {
+            assert_eq!([(); 2].map(|()| fetched(record, &["a.example"]).0), [policy; 2]);
+        }
+    }
 }

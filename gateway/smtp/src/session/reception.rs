@@ -261,7 +261,8 @@ impl Conversation {
         let Transaction { client, envelope, .. } = transaction;
         let (size_bytes, id) = (incoming.size_bytes(), incoming.id.clone());
         let smtp = Arc::clone(&self.smtp);
-        let (received, commit) = (incoming.finish().await, Commit::new(&smtp, &id));
+        let (mut received, commit) = (incoming.finish().await, Commit::new(&smtp, &id));
+        let results = received.as_mut().ok().and_then(|received| received.report.results.take());
         let committed = match received {
             Ok(_) if self.is_revoked() => Committed { replies: commit.to_all(&envelope, revoked()), message_id: None },
             Ok(ReceivedMessage { stored, eight_bit, eight_bit_header, is_redirected, report }) => {
@@ -291,7 +292,7 @@ impl Conversation {
             }
             Err(reply) => Committed { replies: commit.to_all(&envelope, reply), message_id: None },
         };
-        self.reply_to_message(&envelope, &committed, &id, size_bytes).await?;
+        self.reply_to_message(&envelope, &committed, &id, (size_bytes, results)).await?;
         Ok(Greeted::idle(client))
     }
 
@@ -323,7 +324,7 @@ impl Conversation {
         mut incoming: IncomingMessage,
     ) -> End {
         let id = std::mem::take(&mut incoming.id);
-        if let Err(end) = self.reply_to_message(envelope, committed, &id, incoming.size_bytes()).await {
+        if let Err(end) = self.reply_to_message(envelope, committed, &id, (incoming.size_bytes(), None)).await {
             return end;
         }
         self.linger(&mut incoming.scanner, incoming.deadline).await
@@ -375,7 +376,7 @@ impl Conversation {
         envelope: &Envelope,
         committed: &Committed,
         id: &str,
-        size_bytes: u64,
+        (size_bytes, results): (u64, Option<String>),
     ) -> Result<(), End> {
         let Committed { replies, message_id } = committed;
         let Some(best) = replies.iter().min_by_key(|reply| reply.code()) else { return Err(End::Done) };
@@ -386,7 +387,7 @@ impl Conversation {
         tracing::info!(
             mail = id, message_id, by = envelope.submitter.as_ref().map(|submitter| submitter.to_string()),
             from = %envelope.mail.sender, recipients = envelope.recipients.len(), size_bytes, outcome,
-            failed_recipients, code = best.code(), status = best.status(), text = best.text(), "message"
+            failed_recipients, code = best.code(), status = best.status(), text = best.text(), results, "message"
         );
         for reply in replies {
             self.reply_with(reply).await?;

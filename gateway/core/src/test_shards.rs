@@ -1,6 +1,6 @@
 //! A store for unit tests: the real engine on memory, without Raft and without content.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use proptest::test_runner::{Config, RngSeed};
 use securanet_engine::Space;
@@ -33,6 +33,8 @@ pub(crate) struct Shards {
     pub(crate) pages: AtomicU64,
     /// Number of all queries.
     pub(crate) queries: AtomicU64,
+    /// Whether commits fail.
+    pub(crate) lacks_majority: AtomicBool,
 }
 
 impl Shards {
@@ -57,7 +59,12 @@ impl Shards {
 
 impl Store for Shards {
     fn execute(&self, request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        Box::pin(async move { Ok(Executed { replies: self.apply(request.group, request.commands), index: 1 }) })
+        Box::pin(async move {
+            if self.lacks_majority.load(Ordering::Relaxed) {
+                return Err(StoreError::Unavailable("no majority".to_owned()));
+            }
+            Ok(Executed { replies: self.apply(request.group, request.commands), index: 1 })
+        })
     }
 
     fn query(&self, group: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {

@@ -43,6 +43,30 @@ fn zip(content: &str) -> Vec<u8> {
     Command::new("/usr/bin/python3").args(["-c", &script]).output().unwrap().stdout
 }
 
+/// An Excel 97 file (MS-CFB, MS-XLS) with one empty sheet of this type: 0 is a worksheet, 1 a macro sheet.
+fn workbook(sheet_type: u8) -> Vec<u8> {
+    const END: u32 = 0xffff_fffe;
+    const NONE: u32 = u32::MAX;
+    let words = |words: &[u32]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>();
+    let padded = |mut bytes: Vec<u8>, length, fill| {
+        bytes.resize(length, fill);
+        bytes
+    };
+    let entry = |name: &str, kind: u8, child: u32, (sector, size): (u32, u32)| {
+        let units = padded(name.bytes().flat_map(|byte| [byte, 0]).collect(), 64, 0);
+        let length = u8::try_from(2 * name.len() + 2).unwrap();
+        [units, vec![length, 0, kind, 1], words(&[NONE, NONE, child]), vec![0; 36], words(&[sector, size, 0])].concat()
+    };
+    let signature = [0xe011_cfd0, 0xe11a_b1a1, 0, 0, 0, 0, 0x0003_003e, 0x0009_fffe, 6, 0, 0];
+    // Sector 0 is the allocation table, 1 the directory, and 2 to 9 are the stream.
+    let header = [words(&signature), words(&[1, 1, 0, 4096, END, 0, END, 0, 0])].concat();
+    let table = words(&[0xffff_fffd, END, 3, 4, 5, 6, 7, 8, 9, END]);
+    let directory = [entry("Root Entry", 5, 1, (END, 0)), entry("Workbook", 2, NONE, (2, 4096))].concat();
+    let sheet = vec![0x85, 0, 9, 0, 0, 0, 0, 0, 0, sheet_type, 1, 0, b'A', 0x0a, 0, 0, 0];
+    let stream = [padded(vec![9, 8, 16, 0, 0, 6, 5], 20, 0), sheet].concat();
+    [padded(header, 512, 0xff), padded(table, 512, 0xff), padded(directory, 512, 0), padded(stream, 4096, 0)].concat()
+}
+
 /// Waits until all filters check mail.
 pub(crate) fn await_filters(server: &Server) -> anyhow::Result<()> {
     wait("the filters work", || {
@@ -73,6 +97,8 @@ fn clamd_finds_malware_in_each_encoding_and_its_limits_are_not_clean() {
                 "550 5.7.1",
             ),
             (archive(&encrypted), "quarantine"),
+            (with_attachment("application/vnd.ms-excel", "a.xls", &workbook(0)), "INBOX"),
+            (with_attachment("application/vnd.ms-excel", "a.xls", &workbook(1)), "quarantine"),
             (archive(&zip("'a' * 10**8")), "451 4.7.1"),
             (message("s@strict.example", &format!("{nested}\r\nText")), "451 4.7.1"),
             (text(&"Text\r\n".repeat(1_000_000)), "451 4.7.1"),

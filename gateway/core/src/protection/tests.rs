@@ -1,11 +1,20 @@
 //! Tests of the shares of a limit.
 
+use std::sync::{Arc, atomic::Ordering};
+
 use securanet_model::{
-    AccountId, UnixMillis,
+    AccountId, Command, DomainName, GroupId, UnixMillis,
+    directory::DirectoryCommand,
+    level::Level,
     protection::{Counter, Window},
 };
 
-use super::counters::{Counters, Room};
+use super::{
+    Protection,
+    counters::{Counters, Room},
+    sharing::Position,
+};
+use crate::{client::StoreClient, clock, test_shards::Shards};
 
 #[test]
 fn gateways_together_exceed_a_limit_by_a_tenth_at_most() {
@@ -27,4 +36,35 @@ fn gateways_together_exceed_a_limit_by_a_tenth_at_most() {
         }
         assert!((limit..=limit + limit / 10).contains(&used), "{used} of {limit} at {count} gateways");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_majority_each_gateway_counts_alone_and_all_agree_afterwards() {
+    let (shards, counter) = (Arc::new(Shards::default()), Counter::Failures(AccountId::new(1)));
+    let initialise =
+        DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 2 };
+    shards.apply(GroupId::DIRECTORY, vec![Command::RaiseLevel(Level::NEWEST), Command::Directory(initialise)]);
+    let gateway = |name| Protection::new(StoreClient::new(shards.clone()), DomainName::parse(name).unwrap());
+    let (gateways, mut positions) = (["a.example", "b.example"].map(gateway), <[Position; 2]>::default());
+    let mut shared_sums = async || {
+        for at in [0, 1, 0, 1, 0] {
+            gateways[at].exchange(&mut positions[at]).await;
+        }
+        gateways.each_ref().map(|gateway| gateway.state.lock().counters.sum(&counter, clock::now()))
+    };
+    let count = async |at: usize, attempts| {
+        for _ in 0..attempts {
+            gateways[at].reserve(counter.clone(), 10).await.into_iter().for_each(super::Reservation::count);
+        }
+    };
+    count(0, 4).await;
+    assert_eq!(shared_sums().await, [4, 4]);
+    shards.lacks_majority.store(true, Ordering::Relaxed);
+    count(0, 1).await;
+    assert_eq!(shared_sums().await, [5, 4]);
+    count(0, 20).await;
+    count(1, 20).await;
+    assert_eq!(shared_sums().await, [10, 10], "each stops at the limit");
+    shards.lacks_majority.store(false, Ordering::Relaxed);
+    assert_eq!(shared_sums().await, [16, 16], "no count is lost or doubled");
 }

@@ -26,7 +26,7 @@ TESTED := --lib --bins --tests
 # Three for each core: see the profile `all` in .config/nextest.toml.
 SLOTS = $$((3 * $$(nproc)))
 
-.PHONY: help demo sites release test bench bench-reading bench-authentication bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-growth format-check lint docs build rocksdb build-deps test-deps
+.PHONY: help demo sites release test bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-growth format-check lint docs build rocksdb build-deps test-deps
 
 help: ## Say what there is
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -75,8 +75,14 @@ bench: ## Delivery benchmark beside Postfix and Dovecot; prints a table (takes s
 bench-reading: ## IMAP benchmark beside Dovecot; prints two tables (wants root, takes some minutes)
 	tests/bench/reading.sh
 
-bench-authentication: ## CPU time of delivery with and without SPF and DMARC; prints a table (needs root, takes five minutes)
-	tests/bench/authentication.sh
+bench-authentication: ## CPU time of delivery with and without SPF, DKIM and DMARC; prints a table (needs root, takes five minutes)
+	tests/bench/in_network.sh authentication
+
+bench-filters: ## Delivery of unfiltered mail while all filters hang; prints a table (needs root, takes two minutes)
+	tests/bench/in_network.sh filters
+
+bench-flood: ## Sending while a compromised account floods three gateways; prints a table (needs root, takes two minutes)
+	tests/bench/in_network.sh flood
 
 bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prints a table (takes a minute)
 	tests/bench/contacts.sh

@@ -27,6 +27,7 @@ import text
 
 GENERATOR_CORE = "1"
 USERS = [f"user{number}" for number in range(20)]
+RECIPIENTS = f"user{{}}@{servers.DOMAIN}:{len(USERS)}"
 SETTLE_SECONDS_MAX = 300
 # Message size in KiB and connections, with the number of messages for SecuraNET and for the other servers: enough for some
 # seconds each.
@@ -69,16 +70,19 @@ def empty_bytes(server):
     return server.stored()
 
 
+def generate(*words):
+    """Runs the generator with these words, its path first; returns its results."""
+    done = subprocess.run(["taskset", "-c", GENERATOR_CORE, *map(str, words)], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(f"the generator failed: {done.stderr}")
+    return json.loads(done.stdout)
+
+
 def measure(server, kib, connections, count, corpus, load, empty):
     server.start(USERS)
     cpu = server.cpu_seconds()
-    words = [load, f"{server.smtp_host}:{server.smtp}", str(connections), str(count), str(kib * 1024), corpus,
-             f"user{{}}@{servers.DOMAIN}:{len(USERS)}", "0"]
     began = time.monotonic()
-    done = subprocess.run(["taskset", "-c", GENERATOR_CORE, *words], capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise RuntimeError(f"{server.name}: the generator failed: {done.stderr}")
-    seen = json.loads(done.stdout)
+    seen = generate(load, f"{server.smtp_host}:{server.smtp}", connections, count, kib * 1024, corpus, RECIPIENTS, 0)
     acknowledged = time.monotonic()
     while not server.settled():
         if time.monotonic() - began > SETTLE_SECONDS_MAX:

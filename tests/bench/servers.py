@@ -95,6 +95,12 @@ def imap_count(port, users, password):
     return total
 
 
+def listener(name, protocol, port):
+    """A listener in the configuration file of SecuraNET."""
+    return (f'[[listener]]\nname = "{name}"\nprotocol = "{protocol}"\naddress = "127.0.0.1:{port}"\n'
+            'tls = "none"\ntrusted_networks = ["127.0.0.1/32"]\nconnections_per_address_max = 2000\n')
+
+
 class Server:
     """Starts and stops the processes of a server; they are ended by their ids."""
 
@@ -159,9 +165,7 @@ class Securanet(Server):
     def write_config(self):
         config = os.path.join(self.folder, "node.toml")
         text = f'hostname = "mail.{DOMAIN}"\n{self.settings}[admin]\naddress = "127.0.0.1:{self.admin}"\n'
-        for protocol, port in (("smtp", self.smtp), ("imap", self.imap)):
-            text += (f'[[listener]]\nname = "{protocol}"\nprotocol = "{protocol}"\naddress = "127.0.0.1:{port}"\n'
-                     'tls = "none"\ntrusted_networks = ["127.0.0.1/32"]\nconnections_per_address_max = 2000\n')
+        text += listener("smtp", "smtp", self.smtp) + listener("imap", "imap", self.imap)
         with open(config, "w") as out:
             out.write(text)
         return config
@@ -188,6 +192,12 @@ class Securanet(Server):
             raise RuntimeError(f"securanet {words}: {done.stderr.decode()}")
         return done.stdout.decode()
 
+    def add_listener(self, name, protocol):
+        """Adds a listener for the next start; returns its port."""
+        port = free_ports(1)[0]
+        self.settings += listener(name, protocol, port)
+        return port
+
     def settled(self):
         """A message to a single recipient is in the mailbox before the 250."""
         return True
@@ -203,14 +213,15 @@ class Securanet(Server):
 class Gateway(Securanet):
     """A gateway in its own process. The server that is given becomes the store of their cluster."""
 
-    def __init__(self, folder, store):
+    def __init__(self, folder, store, node="gateway"):
         super().__init__(folder, store.binary)
-        store.stop()
-        store.settings += f'[cluster]\nnode = "store"\naddress = "127.0.0.1:{free_ports(1)[0]}"\n'
-        store.cli(store.write_config(), ["create-cluster"])
-        store.start([])
+        if "[cluster]" not in store.settings:
+            store.stop()
+            store.settings += f'[cluster]\nnode = "store"\naddress = "127.0.0.1:{free_ports(1)[0]}"\n'
+            store.cli(store.write_config(), ["create-cluster"])
+            store.start([])
         token = store.cli(store.write_config(), ["node", "token"]).strip()
-        self.settings = 'roles = ["gateway"]\nstate_directory = "state"\n[cluster]\nnode = "gateway"\n'
+        self.settings = f'roles = ["gateway"]\nstate_directory = "state"\n[cluster]\nnode = "{node}"\n'
         self.cli(self.write_config(), ["join", "--token", token])
 
     def start(self, _users):

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod contacts;
 pub mod container;
 pub mod dialogue;
+pub mod dkim_signer;
 pub mod figures;
 pub mod filters;
 pub mod flag_changes;

@@ -21,13 +21,15 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use securanet_tests::dkim_signer::DkimSigner;
 
 /// Longer than a server stalls for a compaction or a slow disk.
 const PATIENCE: Duration = Duration::from_secs(120);
-const USAGE: &str = "load [--login USER:PASSWORD] ADDRESS CONNECTIONS MESSAGES SIZE TEXT RECIPIENTS FIRST\n\
+const USAGE: &str = "load [--login USER:PASSWORD] [--sign KEY] ADDRESS CONNECTIONS MESSAGES SIZE TEXT RECIPIENTS FIRST\n\
     ADDRESS 127.0.0.1:2525; SIZE bytes of a message; TEXT a file of text, at least FIRST + MESSAGES times SIZE long;\n\
     RECIPIENTS user{}@bench.example:20 (numbers from 0); FIRST number of the first message (selects its part of TEXT);\n\
-    with a login it submits, and USER is the sender of all messages";
+    with a login it submits, and USER is the sender of all messages;\n\
+    KEY an RSA key (PKCS #8, DER) of load._domainkey.remote.example: all messages are signed before the first is sent";
 
 struct Load {
     address: SocketAddr,
@@ -41,6 +43,8 @@ struct Load {
     login: Option<(String, String)>,
     /// Makes the Message-IDs of each run unique.
     run: u128,
+    /// All messages, if they are signed: signing takes longer than a delivery.
+    signed: Vec<Vec<u8>>,
 }
 
 /// Results of one connection.
@@ -54,17 +58,11 @@ struct Seen {
 
 fn main() -> anyhow::Result<()> {
     let mut words: Vec<String> = std::env::args().skip(1).collect();
-    let login = if words.first().is_some_and(|word| word == "--login") {
-        let (user, password) = words.get(1).and_then(|word| word.split_once(':')).context(USAGE)?;
-        let login = (user.to_owned(), password.to_owned());
-        words.drain(..2);
-        Some(login)
-    } else {
-        None
-    };
+    let (login, key) = (take_option(&mut words, "--login"), take_option(&mut words, "--sign"));
+    let login = login.as_ref().map(|login| login.split_once(':').context(USAGE)).transpose()?;
     let [address, connections, messages, size, text, recipients, first] = words.as_slice() else { bail!(USAGE) };
     let (recipient, count) = recipients.rsplit_once(':').context(USAGE)?;
-    let load = Load {
+    let mut load = Load {
         address: address.parse()?,
         connections: connections.parse()?,
         messages: messages.parse()?,
@@ -73,14 +71,23 @@ fn main() -> anyhow::Result<()> {
         recipient: recipient.to_owned(),
         recipients: count.parse()?,
         first: first.parse()?,
-        login,
+        login: login.map(|(user, password)| (user.to_owned(), password.to_owned())),
+        signed: Vec::new(),
         run: SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos(),
     };
     let needed = (load.first + load.messages) as u64 * load.size as u64;
     let length = std::fs::metadata(text)?.len();
     ensure!(length >= needed, "{text} has {length} bytes of text, {needed} are needed for distinct bodies");
+    if let Some(key) = key {
+        load.signed = load.sign_all(&DkimSigner::read(&key)?)?;
+    }
     println!("{}", load.run()?);
     Ok(())
+}
+
+/// Removes an option and its value from the beginning.
+fn take_option(words: &mut Vec<String>, name: &str) -> Option<String> {
+    matches!(words.as_slice(), [first, _, ..] if first == name).then(|| words.drain(..2).nth(1))?
 }
 
 impl Load {
@@ -118,8 +125,11 @@ impl Load {
                 sender.say(b"QUIT\r\n")?;
                 return Ok(seen);
             }
-            let recipient = self.recipient.replace("{}", &(number % self.recipients).to_string());
-            let message = self.message(number, &recipient, &mut text)?;
+            let recipient = self.recipient(number);
+            let message = match self.signed.get(number) {
+                Some(signed) => signed.clone(),
+                None => self.message(number, &mut text).map(|(header, body)| [header.into_bytes(), body].concat())?,
+            };
             let began = Instant::now();
             match sender.deliver(self.sender(), &recipient, &message)? {
                 None => {
@@ -138,9 +148,20 @@ impl Load {
         self.login.as_ref().map_or("sender@remote.example", |(user, _)| user)
     }
 
-    /// A message of the configured size, with a part of the text that no other message of the run has.
-    fn message(&self, number: usize, recipient: &str, text: &mut File) -> anyhow::Result<Vec<u8>> {
-        let mut header = String::with_capacity(self.size + self.size / 16);
+    fn recipient(&self, number: usize) -> String {
+        self.recipient.replace("{}", &(number % self.recipients).to_string())
+    }
+
+    fn sign_all(&self, signer: &DkimSigner) -> anyhow::Result<Vec<Vec<u8>>> {
+        let mut text = File::open(&self.text)?;
+        let sign = |number| self.message(number, &mut text).and_then(|(header, body)| signer.sign(&header, &body));
+        (0..self.messages).map(sign).collect()
+    }
+
+    /// Header and body of a message of the configured size, with a part of the text that no other message of the run
+    /// has.
+    fn message(&self, number: usize, text: &mut File) -> anyhow::Result<(String, Vec<u8>)> {
+        let (mut header, recipient) = (String::new(), self.recipient(number));
         write!(
             header,
             "From: Sender {number} <{}>\r\nTo: <{recipient}>\r\nSubject: Message {number} of a \
@@ -149,19 +170,19 @@ impl Load {
             self.sender(),
             self.run
         )?;
-        let mut message = header.into_bytes();
+        let mut body = Vec::with_capacity(self.size);
         text.seek(SeekFrom::Start((self.first + number) as u64 * self.size as u64))?;
         let mut stretch = vec![0; self.size];
         text.read_exact(&mut stretch)?;
         for line in stretch.split(|&byte| byte == b'\n') {
-            let room = self.size.saturating_sub(message.len() + 2);
+            let room = self.size.saturating_sub(header.len() + body.len() + 2);
             if room == 0 {
                 break;
             }
-            message.extend(&line[..line.len().min(room)]);
-            message.extend(b"\r\n");
+            body.extend(&line[..line.len().min(room)]);
+            body.extend(b"\r\n");
         }
-        Ok(message)
+        Ok((header, body))
     }
 }
 

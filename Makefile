@@ -81,7 +81,7 @@ bench-authentication: ## CPU time of delivery with and without SPF, DKIM and DMA
 bench-filters: ## Delivery of unfiltered mail while all filters hang; prints a table (needs root, takes two minutes)
 	tests/bench/in_network.sh filters
 
-bench-flood: ## Sending while a compromised account floods three gateways; prints a table (needs root, takes two minutes)
+bench-flood: ## Sending while a compromised account floods three gateways; prints a table (needs root, takes seven minutes)
 	tests/bench/in_network.sh flood
 
 bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prints a table (takes a minute)

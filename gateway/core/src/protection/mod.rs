@@ -17,7 +17,7 @@ mod signs;
 mod tests;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
     sync::Arc,
     time::Duration,
@@ -53,14 +53,15 @@ pub struct Protection {
     hostname: DomainName,
     settings: SettingsCache,
     state: Mutex<State>,
-    /// Notified when a reservation ends, and after each exchange.
-    room: Notify,
     recorder: Recorder,
 }
 
 #[derive(Default)]
 struct State {
     counters: Counters,
+    /// Counters for whose next share clients wait. An entry is removed and notified when a reservation of its counter ends,
+    /// and after each exchange: so the logins and messages of other accounts do not wake these clients.
+    waiting: BTreeMap<Counter, Arc<Notify>>,
     bans: Bans,
     /// App passwords whose use is not reported yet.
     used: BTreeSet<(AccountId, AppPasswordId)>,
@@ -82,7 +83,7 @@ impl Protection {
     #[must_use]
     pub fn new(client: StoreClient, hostname: DomainName) -> Arc<Self> {
         let (settings, recorder) = (SettingsCache::new(client.clone()), Recorder::default());
-        Arc::new(Self { client, hostname, settings, state: Mutex::default(), room: Notify::new(), recorder })
+        Arc::new(Self { client, hostname, settings, state: Mutex::default(), recorder })
     }
 
     /// Exchanges counters, examines accounts, and stores records; never returns.
@@ -133,17 +134,16 @@ impl Protection {
     async fn reserve(self: &Arc<Self>, counter: Counter, limit: u64) -> Option<Reservation> {
         let reserving = async {
             loop {
-                let changed = self.room.notified();
-                let room = {
+                let changed = {
                     let mut state = self.state.lock();
                     let gateways = if state.is_sharing { self.settings.last().gateways() } else { 1 };
-                    state.counters.reserve(&counter, (limit, gateways), clock::now())
+                    match state.counters.reserve(&counter, (limit, gateways), clock::now()) {
+                        Room::Reserved => return true,
+                        Room::LimitReached => return false,
+                        Room::Later => state.waiting.entry(counter.clone()).or_default().clone().notified_owned(),
+                    }
                 };
-                match room {
-                    Room::Reserved => return true,
-                    Room::LimitReached => return false,
-                    Room::Later => changed.await,
-                }
+                changed.await;
             }
         };
         let is_reserved = timeout(SHARE_PATIENCE, reserving).await.unwrap_or(false);
@@ -159,7 +159,10 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.protection.state.lock().counters.release(&self.counter);
-        self.protection.room.notify_waiters();
+        let mut state = self.protection.state.lock();
+        state.counters.release(&self.counter);
+        if let Some(waiting) = state.waiting.remove(&self.counter) {
+            waiting.notify_waiters();
+        }
     }
 }

@@ -68,7 +68,8 @@ impl Protection {
             (false, Ok(())) if has_shared => tracing::info!("counters are shared again"),
             _ => {}
         }
-        self.room.notify_waiters();
+        let waiting = std::mem::take(&mut self.state.lock().waiting);
+        waiting.into_values().for_each(|waiting| waiting.notify_waiters());
     }
 
     async fn send(&self, position: &mut Position) -> Result<(), StoreError> {

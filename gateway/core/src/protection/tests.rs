@@ -1,6 +1,13 @@
 //! Tests of the shares of a limit.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker},
+};
 
 use securanet_model::{
     AccountId, Command, DomainName, GroupId, UnixMillis,
@@ -67,4 +74,28 @@ async fn without_a_majority_each_gateway_counts_alone_and_all_agree_afterwards()
     assert_eq!(shared_sums().await, [10, 10], "each stops at the limit");
     shards.lacks_majority.store(false, Ordering::Relaxed);
     assert_eq!(shared_sums().await, [16, 16], "no count is lost or doubled");
+}
+
+#[derive(Default)]
+struct Wakeups(AtomicUsize);
+
+impl Wake for Wakeups {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_client_is_woken_only_by_its_own_counter() {
+    let client = StoreClient::new(Arc::new(Shards::default()));
+    let gateway = Protection::new(client, DomainName::parse("a.example").unwrap());
+    let reserve = |account| gateway.reserve(Counter::Failures(AccountId::new(account)), 1);
+    let (first, wakeups) = (reserve(1).await.unwrap(), Arc::new(Wakeups::default()));
+    let (mut second, waker) = (pin!(reserve(1)), Waker::from(wakeups.clone()));
+    assert!(second.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    reserve(2).await.unwrap().count();
+    assert_eq!(wakeups.0.load(Ordering::Relaxed), 0);
+    drop(first);
+    assert_eq!(wakeups.0.load(Ordering::Relaxed), 1);
+    assert!(matches!(second.poll(&mut Context::from_waker(&waker)), Poll::Ready(Some(_))));
 }

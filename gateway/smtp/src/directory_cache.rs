@@ -1,4 +1,4 @@
-//! Caches directory responses, so that busy servers do not query the directory for each recipient.
+//! Caches directory responses, so that busy servers do not query the directory for each sender and recipient.
 //!
 //! An entry is valid while the directory has not changed since before the query, and for five seconds at most, in case
 //! the notification of a change is delayed. A stale entry does no harm: a shard refuses an account that was moved or
@@ -17,11 +17,13 @@ use quick_cache::sync::Cache;
 use securanet_gateway::model::{AccountId, directory::Resolution};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
+use crate::submission::submitter::Policies;
+
 /// How long an entry may be used.
 const AGE_MAX: Duration = Duration::from_secs(5);
 /// Cached addresses; about 300 bytes each.
 const ADDRESSES_MAX: usize = 20_000;
-/// Cached accounts without a quota; 40 bytes each.
+/// Cached accounts without a quota, and cached policies of submitters; 40 and 64 bytes each.
 const ACCOUNTS_MAX: usize = 20_000;
 /// Addresses with more targets (accounts and remote addresses) than this are cached separately, so that mailing lists
 /// do not displace ordinary addresses.
@@ -86,6 +88,7 @@ pub(crate) struct DirectoryCache {
     /// One lock per address, held during its lookup.
     lookups: std::sync::Mutex<HashMap<String, Arc<Mutex<()>>>>,
     unlimited: Cache<AccountId, Stamp>,
+    policies: Cache<AccountId, (Stamp, Policies)>,
 }
 
 /// Permission to look up an address. Released when dropped.
@@ -115,6 +118,7 @@ impl DirectoryCache {
             lists: std::sync::Mutex::default(),
             lookups: std::sync::Mutex::default(),
             unlimited: Cache::new(ACCOUNTS_MAX),
+            policies: Cache::new(ACCOUNTS_MAX),
         }
     }
 
@@ -173,6 +177,16 @@ impl DirectoryCache {
     /// Caches that the account had no quota when queried at `stamp`.
     pub(crate) fn insert_unlimited(&self, account: AccountId, stamp: Stamp) {
         self.unlimited.insert(account, stamp);
+    }
+
+    /// The cached policies for an account's submissions.
+    pub(crate) fn policies(&self, account: AccountId) -> Option<Policies> {
+        self.policies.get(&account).filter(|(stamp, _)| self.is_valid(*stamp)).map(|(_, policies)| policies)
+    }
+
+    /// Caches policies that were queried at `stamp`.
+    pub(crate) fn insert_policies(&self, account: AccountId, stamp: Stamp, policies: Policies) {
+        self.policies.insert(account, (stamp, policies));
     }
 
     /// Invalidates all entries, because a shard disagreed with the directory's response.

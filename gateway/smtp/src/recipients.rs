@@ -61,7 +61,7 @@ const LITERALS_POLICY: &str = "submission.address_literals";
 /// Resolves recipients with the directory and the shards.
 pub(crate) struct Recipients {
     store: StoreClient,
-    cache: DirectoryCache,
+    pub(crate) cache: Arc<DirectoryCache>,
     domain_usage: DomainUsages,
     cluster: OnceCell<ClusterInfo>,
     /// `None` if this process does not use sources.
@@ -76,7 +76,7 @@ struct ClusterInfo {
 
 impl Recipients {
     pub(crate) fn new(store: StoreClient) -> Self {
-        let cache = DirectoryCache::new(store.store().watch(Topic::Directory));
+        let cache = Arc::new(DirectoryCache::new(store.store().watch(Topic::Directory)));
         Self { domain_usage: DomainUsages::new(store.clone()), cache, store, cluster: OnceCell::new(), exchange: None }
     }
 

@@ -61,9 +61,9 @@ impl Smtp {
     /// A submission server.
     #[must_use]
     pub fn submission(store: StoreClient, authenticator: Arc<Authenticator>, settings: SmtpSettings) -> Self {
-        let settings = SmtpSettings { service: Service::Submission, ..settings };
-        let submission = Some(Submission::new(store.clone(), authenticator));
-        Self { submission, ..Self::new(store, settings) }
+        let smtp = Self::new(store.clone(), SmtpSettings { service: Service::Submission, ..settings });
+        let submission = Some(Submission::new(store, smtp.recipients.cache.clone(), authenticator));
+        Self { submission, ..smtp }
     }
 
     /// Applies the rules for lists and addresses that sources manage, and for mail from and to Exchange.

@@ -271,7 +271,7 @@ impl Conversation {
         let Some(submission) = &smtp.submission else { return Err(End::Done) };
         let certificate = self.certificate();
         let client = submission::Client { peer: self.peer, certificate, local_user: self.local_user.clone() };
-        let (state, reply) = match submission.admit(self.login.as_ref(), &client, &mail.sender).await {
+        let (mut state, reply) = match submission.admit(self.login.as_ref(), &client, &mail.sender).await {
             Ok(submitter) => {
                 // A device with a relay grant counts as authenticated too.
                 self.login_notifier.logged_in();
@@ -290,12 +290,24 @@ impl Conversation {
                 (State::Greeted(state), reply)
             }
         };
+        self.delay_refusal(&mut state, &reply).await;
         self.reply_with(&reply).await?;
         if reply.code() == store_error::draining().code() {
             return Err(End::Done);
         }
         self.count(&reply).await?;
         Ok(state)
+    }
+
+    /// On submission listeners, waits until a refusal of MAIL or RCPT may be sent, unless the session is about to end.
+    async fn delay_refusal(&mut self, state: &mut State, reply: &Reply) {
+        let Some(submission) = self.smtp.submission.as_ref().filter(|_| !reply.is_positive()) else { return };
+        tokio::select! {
+            () = submission.refusals.delay(self.origin()) => {}
+            () = ended(self.login.as_ref()) => {}
+            () = self.shutdown.draining() => {}
+            never = pause_filters(state) => match never {},
+        }
     }
 
     fn certificate(&self) -> Option<CertificateDigest> {
@@ -340,7 +352,7 @@ impl Conversation {
             Ok(held) => transaction.envelope.held.extend(held),
             Err(reply) => admitted = Err(reply),
         }
-        let (state, reply) = match self.screen_recipient(&mut transaction.envelope, &rcpt, admitted).await {
+        let (mut state, reply) = match self.screen_recipient(&mut transaction.envelope, &rcpt, admitted).await {
             Ok(accepted) => {
                 rcpt.notify = self.smtp.recipients.allowed_notify(rcpt.notify, submitter.as_deref()).await;
                 transaction.admit(rcpt, accepted)
@@ -355,6 +367,7 @@ impl Conversation {
             }
         };
         metric::recipient(protocol, &reply);
+        self.delay_refusal(&mut state, &reply).await;
         self.reply_with(&reply).await?;
         if reply.code() == 421 {
             return Err(End::Done);

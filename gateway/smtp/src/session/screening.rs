@@ -1,10 +1,10 @@
 //! Passes MAIL, RCPT and DATA to the filters, and counts submitted mail against the limits of all gateways.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use securanet_gateway::{
     client::request_id,
-    inspection::{Opening, Stage},
+    inspection::{Filtering, Opening, Stage},
     model::protection::Activity,
 };
 
@@ -19,7 +19,7 @@ use crate::{
     submission::rate_limited,
 };
 
-/// A client that takes longer for a command keeps no connection to a milter: there are only a few.
+/// A session that waits longer, for a command or for a limit, keeps no connection to a milter: there are only a few.
 const FILTER_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Conversation {
@@ -94,10 +94,14 @@ impl Conversation {
         Some(reply)
     }
 
-    async fn admit_activity(&mut self, envelope: &Envelope, activity: Activity) -> bool {
-        match (&self.smtp.protection, envelope.submitter.as_ref().and_then(|submitter| submitter.account())) {
-            (Some(protection), Some(account)) => protection.admit(account.id, account.domain, activity).await,
-            _ => true,
+    /// Whether the account is below its limit. It may wait for this gateway's next share of the limit.
+    async fn admit_activity(&mut self, envelope: &mut Envelope, activity: Activity) -> bool {
+        let account = envelope.submitter.as_ref().and_then(|submitter| submitter.account());
+        let (Some(protection), Some(account)) = (&self.smtp.protection, account) else { return true };
+        tokio::select! {
+            biased;
+            is_admitted = protection.admit(account.id, account.domain, activity) => is_admitted,
+            never = pause_later(envelope.filtering.as_mut()) => match never {},
         }
     }
 
@@ -109,11 +113,14 @@ impl Conversation {
     }
 }
 
-/// Frees the connections to milters once the client has been slow; never returns.
-pub(super) async fn pause_filters(state: &mut State) -> std::convert::Infallible {
-    if let State::Transaction(transaction) = state
-        && let Some(filtering) = &mut transaction.envelope.filtering
-    {
+/// Frees the connections to milters once the session has waited for a while; never returns.
+pub(super) async fn pause_filters(state: &mut State) -> Infallible {
+    let filtering = if let State::Transaction(open) = state { open.envelope.filtering.as_mut() } else { None };
+    pause_later(filtering).await
+}
+
+async fn pause_later(filtering: Option<&mut Box<dyn Filtering>>) -> Infallible {
+    if let Some(filtering) = filtering {
         tokio::time::sleep(FILTER_PATIENCE).await;
         filtering.pause();
     }

@@ -1,14 +1,16 @@
 //! Message submission (RFC 6409): outgoing mail from local users and devices.
 //!
 //! MAIL determines the submitter ([`submitter`]): an authenticated account, or a device that has a relay grant in the
-//! directory for its network or TLS certificate. Rate limits apply per hour ([`limit`]). The header of the message is
-//! checked and completed while it is received ([`header`], [`completion`]); only the header is buffered.
+//! directory for its network or TLS certificate. Rate limits apply per hour ([`limit`]), and refusals are delayed
+//! ([`refusals`]). The header of the message is checked and completed while it is received ([`header`], [`completion`]);
+//! only the header is buffered.
 
 pub(crate) mod completion;
 pub(crate) mod header;
 mod limit;
 pub(crate) mod local;
 mod redirect;
+mod refusals;
 pub(crate) mod submitter;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -17,7 +19,7 @@ use securanet_gateway::{
     client::StoreClient,
     login::{Authenticator, Login},
     model::{
-        Address, GroupId, ReversePath, StoreError, TenantId,
+        AccountId, Address, GroupId, ReversePath, StoreError, TenantId,
         directory::{DirectoryAnswer, DirectoryQuery},
         limits,
         outbound::Origin,
@@ -29,9 +31,10 @@ use tokio::{sync::OnceCell, time::Instant};
 use self::{
     limit::{Limits, Subject},
     local::LocalUser,
+    refusals::Refusals,
     submitter::{Policies, Principal, Submitter, covers},
 };
-use crate::{envelope::OutboundQueue, grammar::Reply, store_error};
+use crate::{directory_cache::DirectoryCache, envelope::OutboundQueue, grammar::Reply, store_error};
 
 /// Timeout of all lookups for one sender; longer than a failover.
 const TIMEOUT: Duration = Duration::from_millis(limits::COMMIT_TIMEOUT_MILLIS);
@@ -39,7 +42,9 @@ const TIMEOUT: Duration = Duration::from_millis(limits::COMMIT_TIMEOUT_MILLIS);
 /// State shared by all submission sessions.
 pub(crate) struct Submission {
     pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) refusals: Refusals,
     store: StoreClient,
+    cache: Arc<DirectoryCache>,
     limits: Limits,
     shards: OnceCell<u32>,
 }
@@ -68,8 +73,9 @@ impl From<Reply> for SenderRefusal {
 }
 
 impl Submission {
-    pub(crate) fn new(store: StoreClient, authenticator: Arc<Authenticator>) -> Self {
-        Self { authenticator, store, limits: Limits::default(), shards: OnceCell::new() }
+    pub(crate) fn new(store: StoreClient, cache: Arc<DirectoryCache>, authenticator: Arc<Authenticator>) -> Self {
+        let (refusals, limits) = Default::default();
+        Self { authenticator, refusals, store, cache, limits, shards: OnceCell::new() }
     }
 
     /// Determines the submitter of a message with this sender, and counts the message.
@@ -105,7 +111,7 @@ impl Submission {
         sender: &ReversePath,
     ) -> Result<Result<Submitter, SenderRefusal>, StoreError> {
         let account = Arc::clone(&login.account);
-        let policies = Policies::of(&self.store, account.id).await?;
+        let policies = self.policies(account.id).await?;
         let outbound_queue =
             OutboundQueue { group: login.place.group, tenant: account.tenant, origin: Origin::Account(account.id) };
         let mut submitter = Submitter::new(self.store.clone(), Principal::Account(account), outbound_queue, policies);
@@ -125,6 +131,16 @@ impl Submission {
             return Ok(Err(rate_limited("messages").into()));
         }
         Ok(Ok(submitter))
+    }
+
+    async fn policies(&self, account: AccountId) -> Result<Policies, StoreError> {
+        if let Some(policies) = self.cache.policies(account) {
+            return Ok(policies);
+        }
+        let stamp = self.cache.stamp();
+        let policies = Policies::of(&self.store, account).await?;
+        self.cache.insert_policies(account, stamp, policies);
+        Ok(policies)
     }
 
     async fn device(

@@ -12,6 +12,7 @@ mod forwarding;
 mod lmtp;
 mod progress;
 mod recipients;
+mod refusals;
 mod relay;
 mod rfc3030;
 mod rfc3207;

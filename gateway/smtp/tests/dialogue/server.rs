@@ -6,9 +6,11 @@ use ipnet::IpNet;
 use securanet_gateway::{
     client::StoreClient,
     connection::{Connection, DrainHandle, Protocol, Shutdown},
+    inspection::Filters,
     listener::{BareNewline, ListenerSettings},
     login::{Authenticator, LoginSettings},
     model::DomainName,
+    protection::Protection,
     tls::TlsSettings,
 };
 use securanet_smtp::{Service, Smtp, SmtpSettings};
@@ -29,6 +31,7 @@ pub(crate) struct Server {
     pub(crate) bare_newline: BareNewline,
     pub(crate) bare_newline_networks: Vec<(IpNet, BareNewline)>,
     pub(crate) tls: Option<Arc<TlsSettings>>,
+    pub(crate) filters: Option<Arc<dyn Filters>>,
     pub(crate) drain: DrainHandle,
     /// Authentication is allowed without TLS.
     pub(crate) trusted: bool,
@@ -67,6 +70,7 @@ impl Server {
             bare_newline,
             bare_newline_networks,
             tls: None,
+            filters: None,
             drain,
             trusted: false,
             shutdown,
@@ -79,12 +83,14 @@ impl Server {
         let client = StoreClient::new(Arc::new(self.store.clone()));
         let settings = self.settings.clone();
         let smtp = self.smtp.get_or_insert_with(|| {
-            Arc::new(if settings.service == Service::Submission {
+            let protection = Protection::new(client.clone(), settings.hostname.clone());
+            let smtp = if settings.service == Service::Submission {
                 let authenticator = Authenticator::new(client.clone(), LoginSettings::default()).unwrap();
                 Smtp::submission(client, authenticator, settings)
             } else {
                 Smtp::new(client, settings)
-            })
+            };
+            Arc::new(if self.filters.is_some() { smtp.with_protection(protection, self.filters.clone()) } else { smtp })
         });
         let (near, far) = tokio::io::duplex(256 * 1024);
         let mut connection = Connection::over(far, self.shutdown.clone());

@@ -7,10 +7,12 @@
 //! RocksDB's errors are returned with the path of the store. After a failed write, flush or sync RocksDB refuses
 //! further writes by itself; the caller ends the process and replays the log after the restart.
 //!
-//! This module does not retry or repair, and relies on RocksDB's checksums (each block and each log record has one).
+//! This module does not retry or repair, and relies on RocksDB's checksums (each block and each log record has one). The
+//! exception is an opening that a power failure has interrupted ([`manifest`]).
 
 mod compact;
 mod ingest;
+mod manifest;
 mod profile;
 mod snapshot;
 mod threads;
@@ -80,7 +82,11 @@ impl RocksStore {
         let path = StorePath(Arc::from(path.as_ref()));
         make_directory(&path.0).map_err(|error| path.io(&path.0, &error))?;
         threads::start().map_err(|error| path.error(&error))?;
-        let db = DB::open(&profile.options(), &path.0).map_err(|error| path.error(&error))?;
+        let open = || DB::open(&profile.options(), &path.0).map_err(|error| path.error(&error));
+        let db = match open() {
+            Err(_) if manifest::undo_interrupted_switch(&path.0).map_err(|error| path.io(&path.0, &error))? => open()?,
+            opened => opened?,
+        };
         ingest::remove_leftovers(&path)?;
         let mut volatile_at_once = write_options(Durability::Volatile);
         volatile_at_once.set_no_slowdown(true);

@@ -2,7 +2,8 @@
 //!
 //! An entry is valid while the directory has not changed since before the query, and for five seconds at most, in case
 //! the notification of a change is delayed. A stale entry does no harm: a shard refuses an account that was moved or
-//! deleted, and then the message gets a temporary failure and the cache is invalidated.
+//! deleted, and then the message gets a temporary failure and the cache is invalidated. A submitter's changed
+//! policy applies that much later.
 
 use std::{
     collections::HashMap,

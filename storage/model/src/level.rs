@@ -37,8 +37,10 @@ impl Level {
     /// Adds [`crate::protection`] and [`crate::screening`]: their commands, queries, tables and policies, delivery to
     /// Junk, header fields of outbound messages, and holds of senders.
     pub const SIXTH: Self = Self(6);
+    /// Adds the table of changed accounts, and the policies for findings of clamd that are not malware.
+    pub const SEVENTH: Self = Self(7);
     /// The newest level that this release knows.
-    pub const NEWEST: Self = Self::SIXTH;
+    pub const NEWEST: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

@@ -163,6 +163,7 @@ pub fn find(key: &str) -> Option<&'static Policy> {
 pub fn level(key: &str) -> Level {
     match key.split_once('.') {
         Some(("source" | "contacts", _)) => Level::FIFTH,
+        Some(("filter", "phishing" | "spam_signature" | "unwanted_program")) => Level::SEVENTH,
         Some(("filter" | "protection", _)) => Level::SIXTH,
         _ => Level::FIRST,
     }

@@ -90,9 +90,12 @@ pub const CATALOGUE: &[Policy] = &[
     filter::LARGE_HEADER,
     filter::MACROS,
     filter::MALWARE,
+    filter::PHISHING,
     filter::SPAM_JUNK_SCORE,
     filter::SPAM_REJECT_SCORE,
+    filter::SPAM_SIGNATURE,
     filter::TRUSTED_SEALERS,
+    filter::UNWANTED_PROGRAM,
     Policy {
         key: "login.scram",
         kind: Kind::Boolean,

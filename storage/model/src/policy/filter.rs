@@ -102,13 +102,23 @@ pub const MACROS: Policy =
     Policy::new("filter.macros", ATTACHMENT_ACTIONS, "quarantine", "action if clamd reports a document with macros");
 pub const MALWARE: Policy =
     Policy::new("filter.malware", Kind::Word(&["reject", "quarantine"]), "reject", "action if clamd finds malware");
+pub const PHISHING: Policy =
+    Policy::new("filter.phishing", ATTACHMENT_ACTIONS, "junk", "action if clamd reports phishing");
 pub const SPAM_JUNK_SCORE: Policy =
     Policy::number("filter.spam_junk_score", "points", "6", "score from which mail goes to Junk; 0: never");
 pub const SPAM_REJECT_SCORE: Policy =
     Policy::number("filter.spam_reject_score", "points", "15", "score from which mail is rejected; 0: never");
+pub const SPAM_SIGNATURE: Policy =
+    Policy::new("filter.spam_signature", ATTACHMENT_ACTIONS, "junk", "action if a signature of clamd for spam matches");
 pub const TRUSTED_SEALERS: Policy = Policy::new(
     "filter.trusted_sealers",
     Kind::Domains,
     "",
     "forwarders whose ARC seal is trusted if it says that DMARC passed",
+);
+pub const UNWANTED_PROGRAM: Policy = Policy::new(
+    "filter.unwanted_program",
+    ATTACHMENT_ACTIONS,
+    "junk",
+    "action if clamd reports a potentially unwanted application (PUA)",
 );

@@ -13,8 +13,6 @@ use securanet_kv::Direction;
 use securanet_model::{
     Address, UnixMillis,
     directory::{DirectoryCommand, DirectoryReply, Domain},
-    level::Level,
-    policy,
     protection::{Changes, Cursor, ProtectionAnswer, ProtectionCommand, ProtectionQuery, ROWS_MAX, Settings},
 };
 
@@ -83,7 +81,9 @@ fn changes(view: &ReadView<'_>, mut cursor: Cursor) -> Result<Changes, EngineErr
 
 fn settings(view: &ReadView<'_>) -> Result<Settings, EngineError> {
     let mut policies = policies::all(view)?;
-    policies.retain(|(key, ..)| policy::level(key) == Level::SIXTH || key == "submission.recipients_per_hour");
+    policies.retain(|(key, ..)| {
+        key.starts_with("filter.") || key.starts_with("protection.") || key == "submission.recipients_per_hour"
+    });
     let mut domains = Vec::new();
     view.visit_records(&view.key(Table::Domain).range(), Direction::Forward, |_, domain: Domain| {
         domains.push((domain.name, domain.id));

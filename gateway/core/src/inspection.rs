@@ -8,7 +8,14 @@ use std::{
 };
 
 use securanet_model::{
-    DomainName, ReversePath, content::HeaderChange, dmarc_report::DmarcCounts, policy::Policy, screening::Action,
+    DomainName, ReversePath,
+    content::HeaderChange,
+    dmarc_report::DmarcCounts,
+    policy::{
+        Policy,
+        filter::{PHISHING, SPAM_SIGNATURE},
+    },
+    screening::Action,
 };
 
 use crate::{protection::Settings, store::BoxFuture};
@@ -45,6 +52,21 @@ pub enum Rule {
     Score(i32),
     /// The filter or its setting with this name, for all recipients.
     Fixed(Action, &'static str),
+}
+
+impl Rule {
+    /// The name in [`Self::Fixed`] for an action that a rule of the spam filter has set.
+    pub const OF_SPAM_FILTER: &'static str = "rule of the spam filter";
+
+    /// Whether the message is unwanted or forged, but its content does no harm: Junk is a safe place for it.
+    #[must_use]
+    pub fn is_about_spam(self) -> bool {
+        match self {
+            Self::Authentication(_) | Self::Score(_) => true,
+            Self::Content(policy) => [PHISHING.key, SPAM_SIGNATURE.key].contains(&policy.key),
+            Self::Fixed(_, name) => name == Self::OF_SPAM_FILTER,
+        }
+    }
 }
 
 /// A result that may keep a message out of INBOX.

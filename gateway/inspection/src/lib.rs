@@ -182,9 +182,10 @@ impl Inspection for Running {
 
 impl Shared {
     async fn report(&self, arrival: &Arrival, id: &DomainName, message: &Message) -> Report {
-        let client = match arrival.is_relayed {
-            true => relay::client(&message.header),
-            false => Some((arrival.peer, arrival.helo.clone())),
+        let client = match arrival.is_relayed.then(|| relay::client(&message.header)) {
+            Some(relay::Client::Outside(host)) => Some((host.address, host.helo)),
+            Some(_) => None,
+            None => Some((arrival.peer, arrival.helo.clone())),
         };
         // Mail that began within the organisation has nothing to check.
         if client.is_none() && !message.is_signed() {

@@ -9,8 +9,8 @@ use securanet_model::{BlobId, TenantId, content::BlobRef, limits::BLOB_CHUNK_SIZ
 
 use crate::{
     BlobError, BlobStore, Lease,
+    base64::{Decoder, Encoded},
     keys::ContentKeys,
-    mime::base64::{Decoder, Encoded},
     recipe::{INLINE_SIZE_BYTES_MAX, Inline, Piece, Recipe, Segment},
 };
 

@@ -3,15 +3,15 @@
 use std::io::Read;
 
 use securanet_model::summary::{EnvelopeAddress, Inside, Part};
+use securanet_text::mime::{
+    address::append_addresses,
+    allowance::{Allowance, TEXT_TOTAL_BYTES_MAX},
+    message_id::message_ids,
+    structure::{DEPTH_MAX, PARTS_MAX, scan},
+};
 
 use crate::{
-    mime::{
-        address::append_addresses,
-        allowance::{Allowance, TEXT_TOTAL_BYTES_MAX},
-        base64::{self, Decoder},
-        message_id::message_ids,
-        structure::{DEPTH_MAX, PARTS_MAX, scan},
-    },
+    base64::{self, Decoder},
     preview,
     recipe::{self, Piece},
     seal,

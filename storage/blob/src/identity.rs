@@ -1,14 +1,13 @@
 //! Identity of a message and of its conversation, as keyed hashes for the engine.
 
 use securanet_model::{Address, KeyedHash, TenantId};
-
-use crate::{
-    keys::{ContentKeys, keyed_hash},
-    mime::{
-        header::{Header, Name},
-        message_id::message_ids,
-    },
+use securanet_text::mime::{
+    cursor::unfold,
+    header::{Header, Name},
+    message_id::message_ids,
 };
+
+use crate::keys::{ContentKeys, keyed_hash};
 
 /// Message ids that connect a message with threads. Most messages have fewer than ten; each takes 16 bytes in the log.
 const THREAD_KEYS_MAX: usize = 32;
@@ -53,7 +52,7 @@ pub(crate) fn identify(keys: &ContentKeys, tenant: TenantId, header: &Header<'_>
 fn delivered_to(header: &Header<'_>) -> Vec<String> {
     let fields = header.all(Name::DeliveredTo).take(DELIVERED_TO_MAX);
     let fields = fields.filter(|value| value.len() <= DELIVERED_TO_SIZE_BYTES_MAX);
-    let texts = fields.filter_map(|value| String::from_utf8(crate::mime::cursor::unfold(value)).ok());
+    let texts = fields.filter_map(|value| String::from_utf8(unfold(value)).ok());
     texts.filter_map(|text| Address::parse(text.trim()).ok()).map(|address| address.canonical()).collect()
 }
 
@@ -86,7 +85,7 @@ fn thread_keys(keys: &ContentKeys, tenant: TenantId, header: &Header<'_>, conten
 }
 
 fn displayed(value: &[u8]) -> String {
-    let raw = crate::mime::cursor::unfold(&value[..value.len().min(4 * MESSAGE_ID_SIZE_BYTES_MAX)]);
+    let raw = unfold(&value[..value.len().min(4 * MESSAGE_ID_SIZE_BYTES_MAX)]);
     let mut text: String = String::from_utf8_lossy(&raw).chars().filter(|character| !character.is_control()).collect();
     text.truncate(text.floor_char_boundary(MESSAGE_ID_SIZE_BYTES_MAX));
     text
@@ -95,7 +94,7 @@ fn displayed(value: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mime::boundary::Boundaries;
+    use securanet_text::mime::boundary::Boundaries;
 
     fn identity(header: &str) -> Identity {
         let header = Header::read(header.as_bytes(), 0, &Boundaries::new());

@@ -23,6 +23,11 @@ use securanet_model::{
     limits, record,
     summary::Summary,
 };
+use securanet_text::mime::{
+    boundary::Boundaries,
+    header::Header,
+    structure::{self, Scan},
+};
 
 use crate::{
     BlobError, BlobStore, Lease,
@@ -31,11 +36,6 @@ use crate::{
     header_changes,
     identity::identify,
     keys::ContentKeys,
-    mime::{
-        boundary::Boundaries,
-        header::Header,
-        structure::{self, Scan},
-    },
     preview, recipe, seal,
 };
 

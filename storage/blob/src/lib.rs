@@ -8,11 +8,11 @@
 //!
 //! This crate does not know groups and logs: it learns through traits which blobs are referenced.
 
+mod base64;
 pub mod budget;
 mod codec;
 pub mod collect;
 mod deposit;
-mod envelope;
 pub mod error;
 pub mod frame;
 pub mod fuzz;
@@ -21,7 +21,6 @@ mod identity;
 pub mod intake;
 pub mod keys;
 mod lease;
-mod mime;
 mod open;
 mod preview;
 pub mod reader;

@@ -45,7 +45,7 @@ enum Source {
     /// A blob, from this offset.
     Blob(BlobId, u64),
     /// A blob, encoded.
-    Encoded(BlobRef, crate::mime::base64::Layout),
+    Encoded(BlobRef, crate::base64::Layout),
 }
 
 impl Reader {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BlobError,
-    mime::base64::{self, Encoded, Layout},
+    base64::{self, Encoded, Layout},
 };
 
 /// Blobs of one message. Further parts stay inline, so that a sender cannot make the recipe, or the wait for its blobs,
@@ -185,7 +185,7 @@ mod tests {
     use securanet_model::{BlobId, TenantId};
 
     use super::*;
-    use crate::mime::base64::LineBreak;
+    use crate::base64::LineBreak;
 
     fn recipe() -> Recipe {
         let blob = |byte, size_bytes| BlobRef { id: BlobId { tenant: TenantId::new(9), hash: [byte; 32] }, size_bytes };

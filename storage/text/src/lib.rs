@@ -10,7 +10,8 @@
 //! | to read | use |
 //! |---|---|
 //! | the body of a text part | [`part::PartText`] |
-//! | fields of a header | [`header`] |
+//! | where fields and parts begin and end; addresses | [`mime`] |
+//! | the text of fields | [`header`] |
 //! | a Date field | [`date::DateTime`] |
 //! | text to compare, without case and spelling | [`fold::Folder`], [`search`] |
 
@@ -22,6 +23,7 @@ pub mod fold;
 pub mod fuzz;
 pub mod header;
 pub mod html;
+pub mod mime;
 pub mod part;
 pub mod search;
 pub mod transfer;

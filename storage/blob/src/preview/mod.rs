@@ -135,7 +135,7 @@ fn is_invisible(character: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::mime::structure::scan;
+    use securanet_text::mime::structure::scan;
 
     fn check(message: &str, expected: &str) {
         check_bytes(message.as_bytes(), expected);

@@ -14,30 +14,30 @@ use super::{
     allowance::Allowance,
     boundary::{Boundaries, Delimiter},
     cursor::Cursor,
+    envelope,
     header::{Header, Name},
     parameters,
 };
-use crate::envelope;
 
 /// Levels of nesting that are parsed.
-pub(crate) const DEPTH_MAX: usize = 64;
+pub const DEPTH_MAX: usize = 64;
 /// Number of parts: each takes about 600 bytes of memory wherever the structure is used.
-pub(crate) const PARTS_MAX: usize = 1000;
+pub const PARTS_MAX: usize = 1000;
 /// Charged for each part in addition to its texts: sizes and offsets in the record.
 const PART_COST_BYTES: usize = 32;
 
 /// Result of parsing a message.
-pub(crate) struct Scan<'a> {
+pub struct Scan<'a> {
     /// The message's header.
-    pub(crate) header: Header<'a>,
+    pub header: Header<'a>,
     /// Its envelope.
-    pub(crate) envelope: Envelope,
+    pub envelope: Envelope,
     /// Its parts.
-    pub(crate) structure: Part,
+    pub structure: Part,
 }
 
 /// Parses a whole message. Never fails; its time is linear in the size of the message.
-pub(crate) fn scan(message: &[u8]) -> Scan<'_> {
+pub fn scan(message: &[u8]) -> Scan<'_> {
     let mut scanner = Scanner {
         message,
         boundaries: Boundaries::new(),

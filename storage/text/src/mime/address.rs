@@ -47,7 +47,7 @@ struct Parts<'a, 'b> {
 }
 
 /// Parses a list and appends its addresses to `list`, as many as the allowance permits.
-pub(crate) fn append_addresses(list: &mut Vec<EnvelopeAddress>, value: &[u8], allowance: &mut Allowance) {
+pub fn append_addresses(list: &mut Vec<EnvelopeAddress>, value: &[u8], allowance: &mut Allowance) {
     let mut cursor = Cursor::new(value);
     let mut element = Element::default();
     let mut in_group = false;

@@ -10,12 +10,12 @@
 //!
 //! The parser does not decode transfer encodings, charsets or RFC 2047 words.
 
-pub(crate) mod address;
-pub(crate) mod allowance;
-pub(crate) mod base64;
-pub(crate) mod boundary;
-pub(crate) mod cursor;
-pub(crate) mod header;
-pub(crate) mod message_id;
-pub(crate) mod parameters;
-pub(crate) mod structure;
+pub mod address;
+pub mod allowance;
+pub mod boundary;
+pub mod cursor;
+pub mod envelope;
+pub mod header;
+pub mod message_id;
+pub mod parameters;
+pub mod structure;

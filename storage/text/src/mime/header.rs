@@ -9,33 +9,54 @@ use memchr::memchr;
 use super::boundary::Boundaries;
 
 /// Bytes of one field that are read; about 4,000 addresses fit.
-pub(crate) const FIELD_SIZE_BYTES_MAX: usize = 256 * 1024;
+pub const FIELD_SIZE_BYTES_MAX: usize = 256 * 1024;
 /// Known fields of one header that are read; each name occurs once in a correct message.
 const FIELDS_MAX: usize = 256;
 
 /// The fields that a summary or a recipe needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Name {
+pub enum Name {
+    /// `Bcc`
     Bcc,
+    /// `Cc`
     Cc,
+    /// `Content-Description`
     ContentDescription,
+    /// `Content-Disposition`
     ContentDisposition,
+    /// `Content-ID`
     ContentId,
+    /// `Content-Language`
     ContentLanguage,
+    /// `Content-Location`
     ContentLocation,
+    /// `Content-MD5`
     ContentMd5,
+    /// `Content-Transfer-Encoding`
     ContentTransferEncoding,
+    /// `Content-Type`
     ContentType,
+    /// `Date`
     Date,
+    /// `Delivered-To`
     DeliveredTo,
+    /// `From`
     From,
+    /// `In-Reply-To`
     InReplyTo,
+    /// `Message-ID`
     MessageId,
+    /// `Received`
     Received,
+    /// `References`
     References,
+    /// `Reply-To`
     ReplyTo,
+    /// `Sender`
     Sender,
+    /// `Subject`
     Subject,
+    /// `To`
     To,
 }
 
@@ -63,7 +84,7 @@ impl Name {
 }
 
 /// The known fields of one header, in order, with their raw values (folded, including the last line break).
-pub(crate) struct Header<'a> {
+pub struct Header<'a> {
     fields: Vec<(Name, &'a [u8])>,
     received: u32,
     end: usize,
@@ -71,7 +92,7 @@ pub(crate) struct Header<'a> {
 
 impl<'a> Header<'a> {
     /// Reads the header that starts at `start`.
-    pub(crate) fn read(message: &'a [u8], start: usize, boundaries: &Boundaries) -> Self {
+    pub fn read(message: &'a [u8], start: usize, boundaries: &Boundaries) -> Self {
         let mut header = Self { fields: Vec::new(), received: 0, end: message.len() };
         let mut field: Option<(Name, usize)> = None;
         let mut line = start;
@@ -99,22 +120,22 @@ impl<'a> Header<'a> {
     }
 
     /// Offset of the body.
-    pub(crate) const fn end(&self) -> usize {
+    pub const fn end(&self) -> usize {
         self.end
     }
 
     /// Number of Received fields.
-    pub(crate) const fn received_count(&self) -> u32 {
+    pub const fn received_count(&self) -> u32 {
         self.received
     }
 
     /// The value of the first field of this name.
-    pub(crate) fn first(&self, name: Name) -> Option<&'a [u8]> {
+    pub fn first(&self, name: Name) -> Option<&'a [u8]> {
         self.all(name).next()
     }
 
     /// The values of all fields of this name.
-    pub(crate) fn all(&self, name: Name) -> impl Iterator<Item = &'a [u8]> {
+    pub fn all(&self, name: Name) -> impl Iterator<Item = &'a [u8]> {
         self.fields.iter().filter(move |field| field.0 == name).map(|field| field.1)
     }
 

@@ -12,19 +12,20 @@ const BOUNDARY_SIZE_BYTES_MAX: usize = 256;
 
 /// A delimiter line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Delimiter {
+pub struct Delimiter {
     /// The boundary's index from [`Boundaries::open`].
-    pub(crate) boundary: usize,
+    pub boundary: usize,
     /// Whether it is the closing delimiter (`--boundary--`).
-    pub(crate) closes: bool,
+    pub closes: bool,
     /// End of the body before it: the line break before the delimiter belongs to the delimiter.
-    pub(crate) body_end: usize,
+    pub body_end: usize,
     /// Offset of the next line.
-    pub(crate) next: usize,
+    pub next: usize,
 }
 
 /// The boundaries of all open multiparts, outermost first.
-pub(crate) struct Boundaries {
+#[derive(Default)]
+pub struct Boundaries {
     open: Vec<Vec<u8>>,
     /// Created with the first multipart, because most messages have none.
     finder: Option<memmem::Finder<'static>>,
@@ -32,12 +33,12 @@ pub(crate) struct Boundaries {
 
 impl Boundaries {
     /// Starts without open multiparts.
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self { open: Vec::new(), finder: None }
     }
 
     /// Opens a multipart; `None` if its boundary is unusable.
-    pub(crate) fn open(&mut self, boundary: &[u8]) -> Option<usize> {
+    pub fn open(&mut self, boundary: &[u8]) -> Option<usize> {
         let boundary = boundary.trim_ascii_end();
         if boundary.is_empty() || boundary.len() > BOUNDARY_SIZE_BYTES_MAX {
             return None;
@@ -48,12 +49,12 @@ impl Boundaries {
     }
 
     /// Closes the innermost multipart.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.open.pop();
     }
 
     /// The delimiter in the line at offset `line`, if there is one.
-    pub(crate) fn at(&self, message: &[u8], line: usize) -> Option<Delimiter> {
+    pub fn at(&self, message: &[u8], line: usize) -> Option<Delimiter> {
         let text = message[line..].strip_prefix(b"--")?;
         let behind = |boundary: &Vec<u8>| {
             let rest = text.strip_prefix(boundary.as_slice())?;
@@ -69,7 +70,7 @@ impl Boundaries {
     }
 
     /// The first delimiter at or after `from`, which must be the start of a line.
-    pub(crate) fn find(&self, message: &[u8], from: usize) -> Option<Delimiter> {
+    pub fn find(&self, message: &[u8], from: usize) -> Option<Delimiter> {
         if self.open.is_empty() {
             return None;
         }

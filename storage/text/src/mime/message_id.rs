@@ -11,7 +11,7 @@ use super::cursor::{is_space, trim};
 const ID_SIZE_BYTES_MAX: usize = 1024;
 
 /// The ids of a field in order, in canonical spelling. In a field without `<`, each word with an `@` is an id.
-pub(crate) fn message_ids(value: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+pub fn message_ids(value: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let bracketed = memchr(b'<', value).is_some();
     let mut rest = value;
     std::iter::from_fn(move || {

@@ -10,13 +10,13 @@ use super::{
 };
 
 /// Name in lower case, value without quotes and folding.
-pub(crate) type Parameter = (Vec<u8>, Vec<u8>);
+pub type Parameter = (Vec<u8>, Vec<u8>);
 
 /// Parameters of one field.
 const PARAMETERS_MAX: usize = 256;
 
 /// `type/subtype` in lower case; `None` if the field does not start with one.
-pub(crate) fn media_type(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> Option<(Vec<u8>, Vec<u8>)> {
+pub fn media_type(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> Option<(Vec<u8>, Vec<u8>)> {
     let media_type = token(cursor);
     cursor.skip_space_and_comments();
     if media_type.is_empty() || !cursor.eat(b'/') {
@@ -33,13 +33,13 @@ pub(crate) fn media_type(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> 
 }
 
 /// The token after white space and comments; empty if there is none.
-pub(crate) fn token<'a>(cursor: &mut Cursor<'a>) -> &'a [u8] {
+pub fn token<'a>(cursor: &mut Cursor<'a>) -> &'a [u8] {
     cursor.skip_space_and_comments();
     cursor.take_while(|byte| byte > b' ' && byte != 127 && !b"()<>@,;:\\\"/[]?=".contains(&byte))
 }
 
 /// The parameters up to the end of the field, in order.
-pub(crate) fn parameters(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> Vec<Parameter> {
+pub fn parameters(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> Vec<Parameter> {
     let mut parameters = Vec::new();
     while parameters.len() < PARAMETERS_MAX && !allowance.is_used_up() {
         cursor.skip_space_and_comments();
@@ -94,7 +94,7 @@ impl EndsWithComment for [u8] {
 }
 
 /// The boundary parameter of a multipart, with RFC 2231 continuations joined.
-pub(crate) fn boundary(parameters: &[Parameter]) -> Option<Vec<u8>> {
+pub fn boundary(parameters: &[Parameter]) -> Option<Vec<u8>> {
     let find = |wanted: &[u8]| parameters.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
     if let Some(boundary) = find(b"boundary") {
         return Some(boundary);

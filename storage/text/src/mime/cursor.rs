@@ -4,19 +4,19 @@
 //! search again, so that the time for a field is linear in its length.
 
 /// Whether the byte is folding white space.
-pub(crate) const fn is_space(byte: u8) -> bool {
+pub const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
 
 /// The text without surrounding white space.
-pub(crate) fn trim(text: &[u8]) -> &[u8] {
+pub fn trim(text: &[u8]) -> &[u8] {
     let Some(first) = text.iter().position(|&byte| !is_space(byte)) else { return &[] };
     let last = text.iter().rposition(|&byte| !is_space(byte)).unwrap_or(first);
     &text[first..=last]
 }
 
 /// The trimmed text without folding: it has no CR, LF or NUL (RFC 5322 2.2.3).
-pub(crate) fn unfold(text: &[u8]) -> Vec<u8> {
+pub fn unfold(text: &[u8]) -> Vec<u8> {
     let text = trim(text);
     let mut unfolded = Vec::with_capacity(text.len());
     append_line_text(&mut unfolded, text);
@@ -24,7 +24,7 @@ pub(crate) fn unfold(text: &[u8]) -> Vec<u8> {
 }
 
 /// Appends text without CR, LF and NUL, which are not allowed in IMAP strings of one line.
-pub(crate) fn append_line_text(out: &mut Vec<u8>, text: &[u8]) {
+pub fn append_line_text(out: &mut Vec<u8>, text: &[u8]) {
     if text.iter().any(|byte| matches!(byte, b'\r' | b'\n' | 0)) {
         out.extend(text.iter().filter(|byte| !matches!(byte, b'\r' | b'\n' | 0)));
     } else {
@@ -33,7 +33,7 @@ pub(crate) fn append_line_text(out: &mut Vec<u8>, text: &[u8]) {
 }
 
 /// Appends the content of a quoted string without its quoting backslashes (RFC 5322 3.2.4).
-pub(crate) fn append_unquoted(out: &mut Vec<u8>, inside: &[u8]) {
+pub fn append_unquoted(out: &mut Vec<u8>, inside: &[u8]) {
     let mut quoted = false;
     for &byte in inside {
         if byte == b'\\' && !quoted {
@@ -48,7 +48,7 @@ pub(crate) fn append_unquoted(out: &mut Vec<u8>, inside: &[u8]) {
 }
 
 /// A position in the text of one field.
-pub(crate) struct Cursor<'a> {
+pub struct Cursor<'a> {
     text: &'a [u8],
     at: usize,
     comments_close: bool,
@@ -57,29 +57,30 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(crate) const fn new(text: &'a [u8]) -> Self {
+    /// The position at the start of `text`.
+    pub const fn new(text: &'a [u8]) -> Self {
         Self { text, at: 0, comments_close: true, quotes_close: true, literals_close: true }
     }
 
     /// The current byte; `None` at the end.
-    pub(crate) fn peek(&self) -> Option<u8> {
+    pub fn peek(&self) -> Option<u8> {
         self.text.get(self.at).copied()
     }
 
     /// Skips the current byte.
-    pub(crate) fn advance(&mut self) {
+    pub fn advance(&mut self) {
         self.at = (self.at + 1).min(self.text.len());
     }
 
     /// Skips the current byte if it equals `byte`.
-    pub(crate) fn eat(&mut self, byte: u8) -> bool {
+    pub fn eat(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
         self.at += usize::from(found);
         found
     }
 
     /// Takes bytes as long as `wanted` returns true.
-    pub(crate) fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &'a [u8] {
+    pub fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &'a [u8] {
         let rest = &self.text[self.at..];
         let taken = &rest[..rest.iter().position(|&byte| !wanted(byte)).unwrap_or(rest.len())];
         self.at += taken.len();
@@ -87,7 +88,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// At `(`: takes a comment and returns its content, including nested comments; takes nothing if it is never closed.
-    pub(crate) fn comment(&mut self) -> Option<&'a [u8]> {
+    pub fn comment(&mut self) -> Option<&'a [u8]> {
         if self.peek() != Some(b'(') || !self.comments_close {
             return None;
         }
@@ -112,7 +113,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// At `"`: takes a quoted string and returns its content, with backslashes; takes nothing if it is never closed.
-    pub(crate) fn quoted(&mut self) -> Option<&'a [u8]> {
+    pub fn quoted(&mut self) -> Option<&'a [u8]> {
         if self.peek() != Some(b'"') || !self.quotes_close {
             return None;
         }
@@ -134,7 +135,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// At `[`: takes a domain literal and returns it with its brackets; takes nothing if it is never closed.
-    pub(crate) fn literal(&mut self) -> Option<&'a [u8]> {
+    pub fn literal(&mut self) -> Option<&'a [u8]> {
         if self.peek() != Some(b'[') || !self.literals_close {
             return None;
         }
@@ -148,7 +149,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Skips white space and comments.
-    pub(crate) fn skip_space_and_comments(&mut self) {
+    pub fn skip_space_and_comments(&mut self) {
         loop {
             self.take_while(is_space);
             if self.comment().is_none() {

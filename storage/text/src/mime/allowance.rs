@@ -8,48 +8,54 @@
 use super::cursor::unfold;
 
 /// Bytes for the envelope and the parts of one summary, before [`Allowance::reserve_for_parts`].
-pub(crate) const TEXT_TOTAL_BYTES_MAX: usize = 192 * 1024;
+pub const TEXT_TOTAL_BYTES_MAX: usize = 192 * 1024;
 /// Bytes reserved for the parts, however large the envelope is.
-pub(crate) const PARTS_BYTES_MIN: usize = 64 * 1024;
+pub const PARTS_BYTES_MIN: usize = 64 * 1024;
 /// Bytes of one text.
-pub(crate) const TEXT_SIZE_BYTES_MAX: usize = 16 * 1024;
+pub const TEXT_SIZE_BYTES_MAX: usize = 16 * 1024;
 /// Charged for each text in addition to its bytes, so that a million empty texts are limited too.
 const TEXT_COST_BYTES: usize = 8;
 
 /// The remaining bytes.
-pub(crate) struct Allowance {
+pub struct Allowance {
     left: usize,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Allowance {
     /// A full allowance.
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self { left: TEXT_TOTAL_BYTES_MAX }
     }
 
     /// Whether nothing more can be copied.
-    pub(crate) const fn is_used_up(&self) -> bool {
+    pub const fn is_used_up(&self) -> bool {
         self.left == 0
     }
 
     /// Charges bytes that are copied in any case.
-    pub(crate) const fn charge(&mut self, size_bytes: usize) {
+    pub const fn charge(&mut self, size_bytes: usize) {
         self.left = self.left.saturating_sub(size_bytes);
     }
 
     /// Raises the allowance to its minimum for parts, so that a message to thousands of recipients still shows its
     /// attachments.
-    pub(crate) fn reserve_for_parts(&mut self) {
+    pub fn reserve_for_parts(&mut self) {
         self.left = self.left.max(PARTS_BYTES_MIN);
     }
 
     /// The text, trimmed and unfolded, cut to the allowance.
-    pub(crate) fn text(&mut self, raw: &[u8]) -> Vec<u8> {
+    pub fn text(&mut self, raw: &[u8]) -> Vec<u8> {
         self.grant(unfold(&raw[..raw.len().min(2 * TEXT_SIZE_BYTES_MAX)]))
     }
 
     /// The unchanged text, cut to the allowance.
-    pub(crate) fn grant(&mut self, mut text: Vec<u8>) -> Vec<u8> {
+    pub fn grant(&mut self, mut text: Vec<u8>) -> Vec<u8> {
         text.truncate(TEXT_SIZE_BYTES_MAX.min(self.left));
         self.charge(text.len() + TEXT_COST_BYTES);
         text

@@ -5,14 +5,14 @@
 
 use securanet_model::summary::{Envelope, EnvelopeAddress};
 
-use crate::mime::{
+use super::{
     address::append_addresses,
     allowance::Allowance,
     header::{Header, Name},
 };
 
 /// Reads the envelope out of a header.
-pub(crate) fn read(header: &Header<'_>, allowance: &mut Allowance) -> Envelope {
+pub fn read(header: &Header<'_>, allowance: &mut Allowance) -> Envelope {
     let mut text = |name| header.first(name).map(|value| allowance.text(value));
     let date = text(Name::Date);
     let subject = text(Name::Subject);

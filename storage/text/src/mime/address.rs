@@ -7,11 +7,12 @@
 //! absent one would start a group; `bob@example.org (Bob)` takes its name from the comment; `a@b <c@d>` has the name
 //! `a@b`; a route (`<@a,@b:c@d>`) is dropped; a semicolon outside a group is a separator.
 
-use securanet_model::summary::EnvelopeAddress;
+pub use securanet_model::summary::EnvelopeAddress;
 
 use super::{
     allowance::Allowance,
     cursor::{Cursor, append_line_text, append_unquoted, is_space},
+    header::FIELD_SIZE_BYTES_MAX,
 };
 
 /// A token of the list.
@@ -44,6 +45,13 @@ struct Parts<'a, 'b> {
     local: &'b [Token<'a>],
     host: &'b [Token<'a>],
     behind: &'b [Token<'a>],
+}
+
+/// The addresses in the value of a field, as ENVELOPE shows them. The start and the end of a group have no host.
+pub fn addresses(value: &[u8]) -> Vec<EnvelopeAddress> {
+    let mut list = Vec::new();
+    append_addresses(&mut list, &value[..value.len().min(FIELD_SIZE_BYTES_MAX)], &mut Allowance::new());
+    list
 }
 
 /// Parses a list and appends its addresses to `list`, as many as the allowance permits.

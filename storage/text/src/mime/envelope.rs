@@ -8,8 +8,14 @@ use securanet_model::summary::{Envelope, EnvelopeAddress};
 use super::{
     address::append_addresses,
     allowance::Allowance,
+    boundary::Boundaries,
     header::{Header, Name},
 };
+
+/// The envelope that the store records for a message that begins with this header.
+pub fn of_message(header: &[u8]) -> Envelope {
+    read(&Header::read(header, 0, &Boundaries::new()), &mut Allowance::new())
+}
 
 /// Reads the envelope out of a header.
 pub fn read(header: &Header<'_>, allowance: &mut Allowance) -> Envelope {

@@ -4,9 +4,10 @@
 //! multipart, or at the end of the message. Lines that are not fields (a `From ` line, garbage) are skipped: ending the
 //! header there would show the rest of it as text.
 
-use memchr::memchr;
-
-use super::boundary::Boundaries;
+use super::{
+    boundary::Boundaries,
+    field::{Field, Fields},
+};
 
 /// Bytes of one field that are read; about 4,000 addresses fit.
 pub const FIELD_SIZE_BYTES_MAX: usize = 256 * 1024;
@@ -94,28 +95,15 @@ impl<'a> Header<'a> {
     /// Reads the header that starts at `start`.
     pub fn read(message: &'a [u8], start: usize, boundaries: &Boundaries) -> Self {
         let mut header = Self { fields: Vec::new(), received: 0, end: message.len() };
-        let mut field: Option<(Name, usize)> = None;
-        let mut line = start;
-        while line < message.len() {
-            let next = memchr(b'\n', &message[line..]).map_or(message.len(), |end| line + end + 1);
-            let text = &message[line..next];
-            if matches!(text[0], b' ' | b'\t') {
-                line = next;
-                continue;
-            }
-            header.keep(message, field.take(), line);
-            if text == b"\n" || text == b"\r\n" {
-                header.end = next;
+        let mut fields = Fields::at(message, start);
+        for field in fields.by_ref() {
+            if field.raw().starts_with(b"--") && boundaries.at(message, field.range().start).is_some() {
+                header.end = field.range().start;
                 return header;
             }
-            if text.starts_with(b"--") && boundaries.at(message, line).is_some() {
-                header.end = line;
-                return header;
-            }
-            field = field_name(text).map(|(name, value)| (name, line + value));
-            line = next;
+            header.keep(field);
         }
-        header.keep(message, field, message.len());
+        header.end = fields.body_start().unwrap_or(message.len());
         header
     }
 
@@ -139,26 +127,19 @@ impl<'a> Header<'a> {
         self.fields.iter().filter(move |field| field.0 == name).map(|field| field.1)
     }
 
-    fn keep(&mut self, message: &'a [u8], field: Option<(Name, usize)>, end: usize) {
-        match field {
-            Some((Name::Received, _)) => self.received = self.received.saturating_add(1),
-            Some((name, value)) if self.fields.len() < FIELDS_MAX => {
+    fn keep(&mut self, field: Field<'a>) {
+        let Some((name, value)) = field.split() else { return };
+        match Name::parse(name) {
+            Some(Name::Received) => self.received = self.received.saturating_add(1),
+            Some(name) if self.fields.len() < FIELDS_MAX => {
                 if self.fields.is_empty() {
                     self.fields.reserve(12);
                 }
-                self.fields.push((name, &message[value..end.min(value + FIELD_SIZE_BYTES_MAX)]));
+                self.fields.push((name, &value[..value.len().min(FIELD_SIZE_BYTES_MAX)]));
             }
             _ => {}
         }
     }
-}
-
-/// The name of the field that starts in this line, if it is known, and the offset of its value.
-fn field_name(line: &[u8]) -> Option<(Name, usize)> {
-    const NAME_SIZE_BYTES_MAX: usize = 64;
-    let colon = memchr(b':', &line[..line.len().min(NAME_SIZE_BYTES_MAX)])?;
-    let name = Name::parse(line[..colon].trim_ascii_end())?;
-    Some((name, colon + 1))
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ pub mod allowance;
 pub mod boundary;
 pub mod cursor;
 pub mod envelope;
+pub mod field;
 pub mod header;
 pub mod message_id;
 pub mod parameters;

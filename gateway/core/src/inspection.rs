@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use securanet_model::{
     DomainName, ReversePath,
     content::HeaderChange,
@@ -193,6 +194,29 @@ pub struct Opening {
     pub user: Option<(String, DomainName)>,
 }
 
+/// What else is known about a transaction at MAIL.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Circumstances {
+    /// The peer is a server of this organisation: its `Received` field names the client.
+    pub is_relayed: bool,
+    /// The parameters of MAIL, such as `SIZE=1000`.
+    pub parameters: Vec<String>,
+    /// The largest message that the store accepts.
+    pub message_size_bytes_max: Option<u64>,
+}
+
+/// A recipient that the server itself has refused.
+#[derive(Clone, Debug)]
+pub struct RefusedRecipient {
+    /// Its address.
+    pub address: String,
+    /// The enhanced status code of the reply.
+    pub status: String,
+    /// The text of the reply.
+    pub text: String,
+}
+
 /// The next command of a transaction.
 #[derive(Clone, Debug)]
 pub enum Stage {
@@ -215,6 +239,31 @@ pub struct Filtered {
     pub changes: Vec<HeaderChange>,
 }
 
+/// A change to the envelope. Each has the argument of MAIL or RCPT, unchecked: `<address>` and any parameters.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EnvelopeChange {
+    /// Replaces the sender.
+    Sender(String),
+    /// Adds a recipient.
+    AddRecipient(String),
+    /// Removes a recipient.
+    RemoveRecipient(String),
+}
+
+/// What milters request besides [`Filtered`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Edits {
+    /// The changes to the envelope in their order, each with the name of its filter.
+    pub envelope: Vec<(String, EnvelopeChange)>,
+    /// Recipients that a filter has refused after the client got 250 for them.
+    pub refusals: Vec<(String, Finding)>,
+    /// The header as it was received, and the final body. Present if the body is replaced or a recipient is added.
+    pub content: Option<Vec<Bytes>>,
+    /// Whether the body differs from the one that was received.
+    pub is_body_replaced: bool,
+}
+
 /// The external filters of a gateway.
 pub trait Filters: Send + Sync {
     /// Begins a transaction; `None` if no filter applies to it.
@@ -234,4 +283,21 @@ pub trait Filtering: Send + Sync {
 
     /// Ends the message.
     fn finish(self: Box<Self>) -> BoxFuture<'static, Filtered>;
+
+    /// Is called before the first stage.
+    fn prepare(&mut self, _circumstances: Circumstances) {}
+
+    /// Reports a recipient that is no stage, because the server has refused it.
+    fn note_refused(&mut self, _recipient: RefusedRecipient) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// Is called before the first bytes, with the `Received` field that precedes them in the store.
+    fn begin_content(&mut self, _received: &[u8]) {}
+
+    /// Like [`Self::finish`], for a caller that can change the body and the envelope.
+    fn finish_with_edits(self: Box<Self>) -> BoxFuture<'static, (Filtered, Edits)> {
+        let finishing = self.finish();
+        Box::pin(async { (finishing.await, Edits::default()) })
+    }
 }

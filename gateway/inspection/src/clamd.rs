@@ -113,7 +113,7 @@ mod tests {
             let found = match parse(reply, "c").map(|mut outcome| outcome.findings.pop()) {
                 Ok(Some(Finding { rule: Rule::Content(policy), result, .. })) if !result.contains('\n') => policy.key,
                 Ok(_) => "clean",
-                Err(Failure::Message(_)) => "this message",
+                Err(Failure::Message(_) | Failure::Limit(_)) => "this message",
                 Err(Failure::Filter(_)) => "the filter",
             };
             assert_eq!(found, expected, "{reply}");

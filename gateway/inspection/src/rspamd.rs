@@ -80,6 +80,10 @@ impl Post {
     }
 }
 
+/// The scores of rspamd's actions for ordinary mail.
+#[derive(Default)]
+pub(crate) struct UsualThresholds;
+
 /// The scan of one message.
 pub(crate) struct Rspamd {
     post: Post,
@@ -87,13 +91,18 @@ pub(crate) struct Rspamd {
 }
 
 impl Rspamd {
-    pub(crate) async fn begin(link: Link, name: &str, transaction: &Transaction) -> Result<Self, Failure> {
-        let opening = &transaction.opening;
-        let (address, sender) = (opening.peer.ip().to_string(), opening.sender.to_string());
-        let mut fields = vec![("Settings", SETTINGS), ("IP", &address), ("Helo", &opening.helo), ("From", &sender)];
+    pub(crate) async fn begin(
+        link: Link,
+        name: &str,
+        transaction: &Transaction,
+        _usual: &std::sync::Arc<UsualThresholds>,
+    ) -> Result<Self, Failure> {
+        let client = &transaction.client;
+        let (address, sender) = (client.address.to_string(), transaction.opening.sender.to_string());
+        let mut fields = vec![("Settings", SETTINGS), ("IP", &address), ("Helo", &client.helo), ("From", &sender)];
         fields.extend(transaction.client_name().await.map(|name| ("Hostname", name)));
-        fields.extend(opening.user.as_ref().map(|(user, _)| ("User", user.as_str())));
-        fields.extend(opening.tls.as_ref().map(|(version, _)| ("TLS-Version", version.as_str())));
+        fields.extend(client.user.as_ref().map(|user| ("User", user.as_str())));
+        fields.extend(client.tls.as_ref().map(|(version, _)| ("TLS-Version", version.as_str())));
         fields.extend(transaction.stages.iter().rev().take(RECIPIENTS_MAX).filter_map(|stage| match stage {
             Stage::Mail => None,
             Stage::Recipient(address, _) => Some(("Rcpt", address.as_str())),
@@ -117,7 +126,11 @@ impl Rspamd {
 }
 
 /// Checks that rspamd detects a text, and that it scans another message, which needs its redis too.
-pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn test(
+    address: &str,
+    text: Option<&str>,
+    _usual: &std::sync::Arc<UsualThresholds>,
+) -> Result<(), Failure> {
     let scan = async |text: &str| {
         let post =
             Post::begin(connect(address).await?, "/checkv2", &[("Settings", SETTINGS), ("IP", "127.0.0.1")]).await?;

@@ -133,6 +133,7 @@ impl IncomingMessage {
             scanner,
             id,
         };
+        incoming.filtering.iter_mut().for_each(|filtering| filtering.begin_content(&trace));
         for &tenant in tenants {
             let put = store.store().put_for(&origin, tenant, trace.clone(), size_bytes);
             match timeout(OPEN_TIMEOUT, put).await.unwrap_or(Err(StoreError::Busy)) {

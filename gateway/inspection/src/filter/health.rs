@@ -42,7 +42,7 @@ impl Filter {
         let mut state = self.health.state.lock();
         match failure {
             None => state.failures = 0,
-            Some(Failure::Message(_)) => {}
+            Some(Failure::Message(_) | Failure::Limit(_)) => {}
             Some(Failure::Filter(cause)) => {
                 state.failures += 1;
                 if state.failures >= FAILURES_MAX && state.outage.is_none() {
@@ -85,7 +85,7 @@ impl Filter {
         let (address, text) = (&self.settings.address, self.settings.test_text.as_deref());
         match self.settings.kind {
             FilterKind::Clamd => clamd::test(address, text).await,
-            FilterKind::Rspamd => rspamd::test(address, text).await.map(|()| None),
+            FilterKind::Rspamd => rspamd::test(address, text, &self.thresholds).await.map(|()| None),
             FilterKind::Milter => milter::Milter::negotiate(connect(address).await?, "").await.map(|_| None),
         }
     }

@@ -25,6 +25,9 @@ pub(crate) enum Failure {
     /// The cause is this message, or the load.
     #[error("{0}")]
     Message(String),
+    /// This message exceeds a limit, and will at each attempt.
+    #[error("{0}")]
+    Limit(String),
 }
 
 impl Failure {

@@ -3,6 +3,7 @@
 //! All filters get a message at the same time. A filter that fails, is too slow, or replies without content has not checked
 //! it; that never counts as clean.
 
+mod client;
 mod health;
 pub(crate) mod link;
 mod run;
@@ -10,30 +11,25 @@ mod session;
 mod settings;
 mod training;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc};
 
 use futures::future::join_all;
 use securanet_dns::Dns;
 use securanet_gateway::{
     client::StoreClient,
-    inspection::{Filtering, Filters, Finding, Opening, Stage},
+    inspection::{Circumstances, Filtering, Filters, Finding, Opening, Stage},
     keyed_semaphore::KeyedSemaphore,
     model::content::HeaderChange,
 };
-use tokio::{
-    sync::{OnceCell, Semaphore},
-    time::Instant,
-};
+use tokio::sync::Semaphore;
 
 pub use self::settings::{FilterKind, FilterSettings, TIMEOUT_MAX, WhenUnavailable};
-use self::{health::Health, session::Session};
-use crate::{relay, resolver::Limited, spf};
+use self::{client::Client, health::Health, session::Session};
+use crate::rspamd::UsualThresholds;
 
 /// Connections of a gateway to one filter, and those for one client.
 const CONNECTIONS_MAX: usize = 32;
 const CONNECTIONS_PER_CLIENT_MAX: usize = 16;
-/// Time for the client's reverse DNS.
-const NAME_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The filters of a gateway, in their configured order.
 pub struct FilterChain {
@@ -49,6 +45,7 @@ struct Filter {
     connections: Arc<Semaphore>,
     of_clients: KeyedSemaphore<IpAddr>,
     health: Health,
+    thresholds: Arc<UsualThresholds>,
 }
 
 /// What a filter says about a message that it has checked.
@@ -65,20 +62,18 @@ pub(crate) struct Transaction {
     pub(crate) stages: Vec<Stage>,
     /// The name of this gateway.
     pub(crate) hostname: Arc<str>,
+    pub(crate) circumstances: Circumstances,
+    /// The client that filters get, instead of the peer in `opening`.
+    pub(crate) client: Client,
+    /// Our own Received field, from DATA on.
+    received: Vec<u8>,
     dns: Dns,
-    client_name: OnceCell<Option<String>>,
 }
 
 impl Transaction {
     /// The client's name, if forward and reverse DNS agree on it.
     pub(crate) async fn client_name(&self) -> Option<&str> {
-        let look_up = || async {
-            let address = Some(self.opening.peer.ip()).filter(|address| relay::is_public(*address))?;
-            let dns = Limited::new(&self.dns, Instant::now() + NAME_TIMEOUT);
-            let name = spf::confirmed_names(&dns, address).await.ok()?.into_iter().next()?;
-            Some(name.trim_end_matches('.').to_owned())
-        };
-        self.client_name.get_or_init(look_up).await.as_deref()
+        self.client.name(&self.dns).await
     }
 }
 
@@ -89,7 +84,8 @@ impl FilterChain {
         let filter = |(settings, password)| {
             let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
             let of_clients = KeyedSemaphore::new(CONNECTIONS_PER_CLIENT_MAX);
-            Arc::new(Filter { settings, password, connections, of_clients, health: Health::default() })
+            let thresholds = Arc::default();
+            Arc::new(Filter { settings, password, connections, of_clients, health: Health::default(), thresholds })
         };
         Self { filters: filters.into_iter().map(filter).collect(), hostname: hostname.into(), dns }
     }
@@ -113,8 +109,18 @@ impl Filters for FilterChain {
             filter.settings.listeners.is_empty() || filter.settings.listeners.contains(&opening.listener)
         };
         let filters: Vec<_> = self.filters.iter().filter(applies).cloned().collect();
-        let (hostname, dns) = (self.hostname.clone(), self.dns.clone());
-        let transaction = Transaction { opening, stages: Vec::new(), hostname, dns, client_name: OnceCell::new() };
-        (!filters.is_empty()).then(|| Box::new(Session::new(filters, transaction)) as Box<dyn Filtering>)
+        if filters.is_empty() {
+            return None;
+        }
+        let transaction = Transaction {
+            client: Client::of_peer(&opening),
+            opening,
+            stages: Vec::new(),
+            hostname: self.hostname.clone(),
+            circumstances: Circumstances::default(),
+            received: Vec::new(),
+            dns: self.dns.clone(),
+        };
+        Some(Box::new(Session::new(filters, transaction)))
     }
 }

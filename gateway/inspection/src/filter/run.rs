@@ -104,7 +104,9 @@ impl Run {
         let name = &self.filter.settings.name;
         match self.result.take().unwrap_or_else(|| Err(Failure::invalid("no result"))) {
             Ok(outcome) => {
-                let is_found = |finding: &Finding| !matches!(finding.rule, Rule::Score(_)) || finding.is_abuse;
+                let is_found = |finding: &Finding| {
+                    !matches!(finding.rule, Rule::Score(_) | Rule::Fixed(Action::Deliver, _)) || finding.is_abuse
+                };
                 metric::filtered(name, if outcome.findings.iter().any(is_found) { "fail" } else { "pass" });
                 (format!("{name}; {}", outcome.findings.first().map_or("pass", |first| &first.result)), outcome)
             }
@@ -120,7 +122,9 @@ impl Run {
     }
 
     fn unchecked(&self, failure: &Failure) -> Option<Finding> {
-        let (settings, rule) = (&self.filter.settings, Rule::Fixed(Action::Defer, "when_unavailable"));
+        // Another attempt would exceed the limit again.
+        let action = if matches!(failure, Failure::Limit(_)) { Action::Quarantine } else { Action::Defer };
+        let (settings, rule) = (&self.filter.settings, Rule::Fixed(action, "when_unavailable"));
         let reply = Some((451, (7, 1), "Message could not be checked, try again later".to_owned()));
         settings
             .defers()
@@ -167,11 +171,18 @@ impl Run {
         check_outage()?;
         let opening = async {
             let link = connect(&settings.address).await?;
-            Ok(match settings.kind {
+            let mut client = match settings.kind {
                 FilterKind::Clamd => Client::Clamd(Clamd::begin(link, &settings.name).await?),
-                FilterKind::Rspamd => Client::Rspamd(Rspamd::begin(link, &settings.name, transaction).await?),
+                FilterKind::Rspamd => {
+                    Client::Rspamd(Rspamd::begin(link, &settings.name, transaction, &filter.thresholds).await?)
+                }
                 FilterKind::Milter => Client::Milter(Box::new(Milter::negotiate(link, &settings.name).await?)),
-            })
+            };
+            // clamd decodes attachments only if the first lines look like mail. Milters expect no such field.
+            if settings.kind != FilterKind::Milter {
+                client.write(&transaction.received, false).await?;
+            }
+            Ok(client)
         };
         Ok(Open { client: in_time(deadline, opening).await?, _permits: permits })
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use securanet_gateway::{
-    inspection::{Filtered, Filtering, Finding, Stage},
+    inspection::{Circumstances, Filtered, Filtering, Finding, Stage},
     store::BoxFuture,
 };
 
@@ -55,6 +55,14 @@ impl Session {
 impl Filtering for Session {
     fn stage(&mut self, stage: Stage) -> BoxFuture<'_, Option<Finding>> {
         Box::pin(self.check(stage))
+    }
+
+    fn prepare(&mut self, circumstances: Circumstances) {
+        self.transaction.circumstances = circumstances;
+    }
+
+    fn begin_content(&mut self, received: &[u8]) {
+        self.transaction.received = received.to_vec();
     }
 
     fn pause(&mut self) {

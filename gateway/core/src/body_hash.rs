@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{Context, Digest, SHA256};
 /// Bytes to collect before they are hashed.
 const GATHERED_BYTES: usize = 1024;
 
-/// SHA-256 of a body without the empty lines at its end. The input must not have a bare CR or LF.
+/// SHA-256 of a body without the empty lines at its end. A bare CR is text; the input must not have a bare LF.
 pub struct BodyHash {
     hash: Context,
     is_relaxed: bool,
@@ -15,6 +15,8 @@ pub struct BodyHash {
     gathered: Vec<u8>,
     /// White space was read and nothing after it yet.
     space: bool,
+    /// The last byte was a CR.
+    is_after_cr: bool,
     /// CRLFs that are hashed only if more text follows.
     line_ends: u64,
     /// Something other than empty lines was read.
@@ -26,7 +28,7 @@ impl BodyHash {
     #[must_use]
     pub fn simple() -> Self {
         let (hash, gathered) = (Context::new(&SHA256), Vec::with_capacity(GATHERED_BYTES));
-        Self { hash, is_relaxed: false, gathered, space: false, line_ends: 0, any: false }
+        Self { hash, is_relaxed: false, gathered, space: false, is_after_cr: false, line_ends: 0, any: false }
     }
 
     /// The relaxed form: white space becomes one space, and is removed before a CRLF.
@@ -39,6 +41,9 @@ impl BodyHash {
     pub fn push(&mut self, mut bytes: &[u8]) {
         while let Some(&first) = bytes.first() {
             let mut length = 1;
+            if std::mem::replace(&mut self.is_after_cr, first == b'\r') && first != b'\n' {
+                self.text(b"\r");
+            }
             match first {
                 b'\r' => {}
                 b'\n' => (self.line_ends, self.space) = (self.line_ends + 1, false),
@@ -87,6 +92,9 @@ impl BodyHash {
     /// Ends the body with one CRLF, except an empty one in relaxed form.
     #[must_use]
     pub fn finish(mut self) -> Digest {
+        if self.is_after_cr {
+            self.text(b"\r");
+        }
         if self.any || !self.is_relaxed {
             self.write(b"\r\n");
         }

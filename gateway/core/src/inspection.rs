@@ -171,6 +171,12 @@ pub trait Inspection: Send + Sync {
     /// Reads the next bytes. Returns what to store instead of them, if that differs.
     fn read(&mut self, bytes: &[u8]) -> Option<Vec<u8>>;
 
+    /// Like [`Self::read`], for bytes that replace `received`, which is what signatures cover. Neither has a line break
+    /// before its end.
+    fn read_repaired(&mut self, bytes: &[u8], _received: &[u8]) -> Option<Vec<u8>> {
+        self.read(bytes)
+    }
+
     /// Ends the message. Returns the bytes that are still to be stored, and the checks, which limit their own time.
     fn finish(self: Box<Self>) -> (Vec<u8>, BoxFuture<'static, Report>);
 }

@@ -88,6 +88,15 @@ impl Invalid {
         }
     }
 
+    /// What a signature covers, if that is not the replacement.
+    const fn signed(self) -> Option<&'static [u8]> {
+        match self {
+            Self::BareLf => None,
+            Self::BareCr => Some(b"\r"),
+            Self::Nul => Some(b"\0"),
+        }
+    }
+
     /// The fault on a listener that refuses bare newlines.
     const fn fault(self) -> Option<DataFault> {
         match self {
@@ -106,6 +115,8 @@ pub struct ContentScanner {
     at: At,
     /// The last line ended with CR CR LF.
     has_double_cr: bool,
+    /// What the last content replaces.
+    replaced: Option<&'static [u8]>,
     discarding: bool,
     fault: Option<DataFault>,
 }
@@ -115,7 +126,7 @@ impl ContentScanner {
     #[must_use]
     pub const fn dotted(bare_newline: BareNewline) -> Self {
         let at = At::LineStart;
-        Self { dotted: true, bare_newline, at, has_double_cr: false, discarding: false, fault: None }
+        Self { dotted: true, bare_newline, at, has_double_cr: false, replaced: None, discarding: false, fault: None }
     }
 
     /// For data in BDAT chunks: the caller counts bytes, and uses one scanner for all chunks of a message.
@@ -137,14 +148,35 @@ impl ContentScanner {
         self.has_double_cr
     }
 
+    /// The bytes as they were received, if the last content of [`Self::next`] or [`Self::finish`] repairs a bare CR or a
+    /// NUL. A bare LF is the sender's form of CRLF, which is what it has signed (RFC 6376 5.3).
+    #[must_use]
+    pub const fn replaced(&self) -> Option<&'static [u8]> {
+        self.replaced
+    }
+
+    /// The name to put before the first content of a message if that begins with white space. Without a name, the line
+    /// would continue the field that this server puts before the message.
+    #[must_use]
+    pub const fn name_for_first_line(content: &[u8]) -> Option<&'static [u8]> {
+        if let [b' ' | b'\t' | 0x0b | 0x0c, ..] = content { Some(b"X-Invalid-Line:") } else { None }
+    }
+
     /// Scans the beginning of `input` and consumes what it recognised.
     pub fn next<'a>(&mut self, input: &mut &'a [u8]) -> Scan<'a> {
         loop {
+            self.replaced = None;
             let scan = match (self.at, input.first()) {
                 (At::Replaced(invalid), _) => {
                     let (replacement, next) = invalid.replacement();
                     self.at = next;
+                    self.replaced = invalid.signed();
                     Scan::Content(replacement)
+                }
+                (At::Cr, None) => {
+                    // If the message ends here, `finish` repairs the CR.
+                    self.replaced = Some(b"\r");
+                    return Scan::More;
                 }
                 (_, None) => return Scan::More,
                 (At::Inside | At::AfterBareCr, Some(_)) => self.lines(input),
@@ -194,6 +226,9 @@ impl ContentScanner {
             // An ordinary line follows. A dot before it was dot-stuffing and is removed.
             _ => (At::Inside, 0, None),
         };
+        if next == At::AfterBareCr {
+            self.replaced = Some(if self.at == At::DotCr { b".\r" } else { b"\r" });
+        }
         self.at = next;
         *input = &input[taken..];
         scan
@@ -393,6 +428,21 @@ mod tests {
         check(b"a\r..b\r\n.\r\n", Ok(b"a\r\n..b\r\n"), cr);
         check(b"a\0\0b\r\n\0\r\n.\r\n", Ok(b"a??b\r\n?\r\n"), Ok(b"a??b\r\n?\r\n"));
         check(b"\0a\rb\r\n.\r\n", Ok(b"?a\r\nb\r\n"), cr);
+    }
+
+    #[test]
+    fn repaired_bytes_are_known_as_they_were_received() {
+        let message = b"a\rb\0\r\r\n\r\0c\r\n\rd\r";
+        for piece in [1, 2, 3, 100] {
+            let (mut scanner, mut received) = (ContentScanner::counted(BareNewline::Normalise), Vec::new());
+            for mut input in message.chunks(piece) {
+                while let Scan::Content(bytes) = scanner.next(&mut input) {
+                    received.extend_from_slice(scanner.replaced().unwrap_or(bytes));
+                }
+            }
+            received.extend_from_slice(scanner.replaced().unwrap_or(scanner.finish().unwrap()));
+            assert_eq!(received, message, "pieces of {piece}");
+        }
     }
 
     #[test]

@@ -126,6 +126,12 @@ mod tests {
     }
 
     #[test]
+    fn bare_carriage_return_is_text() {
+        check("a  \rb\r\r\n\r\n", "a  \rb\r\r\n", "a \rb\r\r\n");
+        check("\r\n\r", "\r\n\r\r\n", "\r\n\r\r\n");
+    }
+
+    #[test]
     fn rfc_6376_3_4_4_empty_lines_and_missing_line_ends() {
         check("", "\r\n", "");
         check("\r\n\r\n", "\r\n", "");

@@ -37,13 +37,20 @@ impl Checked {
         let mut findings = Vec::new();
         match (dmarc.entry.verdict, dmarc.requested) {
             (Verdict::Pass, _) => return findings,
+            _ if self.entries.iter().any(Entry::is_of_unknown_client) => {
+                let reply = Some((451, (7, 0), "The Received field of the relay is not understood".to_owned()));
+                let result = "not checked: the Received field of the relay is not understood";
+                return vec![Finding { reply, ..finding("spf", &DNS_ERROR, result) }];
+            }
             (Verdict::TempError, _) if !is_resolver_down => {
                 let reply = Some((451, (7, 0), format!("DNS lookup for {author} failed, try again later")));
                 findings.push(Finding { reply, ..finding("dmarc", &DNS_ERROR, "not checked: DNS error") });
             }
             (Verdict::Fail, Disposition::Reject | Disposition::Quarantine) => {
-                let is_rejected =
-                    dmarc.requested == Disposition::Reject && !arrival.is_relayed && !self.seems_forwarded();
+                let is_rejected = dmarc.requested == Disposition::Reject
+                    && !arrival.is_relayed
+                    && !dmarc.is_doubtful
+                    && !self.seems_forwarded();
                 let policy = if is_rejected { &DMARC_REJECT } else { &DMARC_FAIL };
                 let reply =
                     Some((550, (7, 26), format!("Unauthenticated mail from {author} is rejected by its DMARC policy")));
@@ -52,7 +59,7 @@ impl Checked {
             _ => {}
         }
         if let Some(own) = arrival.settings.local_domain(author.as_str())
-            && !self.may_be_authentic(own)
+            && !self.may_be_authentic(own, author.as_str())
         {
             findings.push(finding(
                 "from",
@@ -115,9 +122,11 @@ impl Checked {
         self.has_list_id || self.entries.iter().any(is_sign)
     }
 
-    /// Whether SPF or DKIM has passed for a domain or a name below it, or was not checked.
-    fn may_be_authentic(&self, domain: &str) -> bool {
-        let is_below = |entry: &&Entry| is_within(entry.domain(), domain);
-        self.identifiers().filter(is_below).any(|entry| matches!(entry.verdict, Verdict::Pass | Verdict::TempError))
+    /// Whether SPF or DKIM has passed for a domain or a name below it, or was not checked for the author's domain or a
+    /// name above it. The sender could choose any other name because its lookups fail.
+    fn may_be_authentic(&self, domain: &str, author: &str) -> bool {
+        self.identifiers().filter(|entry| is_within(entry.domain(), domain)).any(|entry| {
+            entry.verdict == Verdict::Pass || entry.verdict == Verdict::TempError && is_within(author, entry.domain())
+        })
     }
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use securanet_gateway::model::DomainName;
+use securanet_text::mime::field::{Field, Line};
 
-const NAME: &[u8] = b"authentication-results";
+const NAME: &str = "authentication-results";
 /// A field is held back up to this size. If its authserv-id has not ended by then, it is removed.
 const HELD_BYTES_MAX: usize = 4096;
 
@@ -45,9 +46,11 @@ impl ForgedResults {
     pub(crate) fn filter(&mut self, mut input: &[u8]) -> Vec<u8> {
         let mut output = Vec::with_capacity(input.len());
         while let Some(&first) = input.first().filter(|_| !self.is_in_body) {
-            if self.is_line_start && !matches!(first, b' ' | b'\t') {
+            // A CR is always followed by an LF, which may be in the next piece.
+            let line = Line::of(&[first, b'\n']);
+            if self.is_line_start && line != Line::Continuation {
                 self.decide(&mut output);
-                self.is_in_body = first == b'\r';
+                self.is_in_body = line == Line::Empty;
                 self.action = if self.is_in_body { Action::Keep } else { Action::Hold };
             }
             let line_end = memchr::memchr(b'\n', input).map_or(input.len(), |end| end + 1);
@@ -87,15 +90,14 @@ impl ForgedResults {
     }
 
     fn is_forged(&self) -> bool {
-        let Some((_, rest)) =
-            self.held.split_at_checked(NAME.len()).filter(|(name, _)| name.eq_ignore_ascii_case(NAME))
-        else {
-            return false;
-        };
-        let id = match rest.trim_ascii_start() {
-            [] => None,
-            [b':', value @ ..] => authserv_id(value),
-            _ => return false,
+        let id = match Field::new(&self.held).split() {
+            Some((name, value)) if name.eq_ignore_ascii_case(NAME.as_bytes()) => authserv_id(value),
+            Some(_) => return false,
+            // Some programs find the colon in a later line, or beyond what is held.
+            None => match self.held.split_at_checked(NAME.len()).map(|(name, rest)| (name, rest.trim_ascii_start())) {
+                Some((name, [] | [b':', ..])) if name.eq_ignore_ascii_case(NAME.as_bytes()) => None,
+                _ => return false,
+            },
         };
         // Some programs decode encoded words in every field.
         id.is_none_or(|id| id.contains("=?") || self.is_ours(&id))
@@ -154,6 +156,7 @@ mod tests {
     fn rfc_8601_5_our_name_is_removed_in_every_spelling() {
         for value in [
             ":mx.example",
+            "\r\n : mx.example",
             " :\r\n\t MX.Example. 1",
             ": (a (b\\)) c) mx.example(d)",
             ": \"m\\x.example\"",

@@ -1,18 +1,17 @@
 //! Fuzz targets: each checks its result for any input.
 
 use std::sync::{
-    Arc, LazyLock,
+    LazyLock,
     atomic::{AtomicUsize, Ordering},
 };
 
 use futures::FutureExt;
 use securanet_dns::{Kind, Value};
 use securanet_gateway::model::{DomainName, content::HeaderChange};
-use tokio::sync::Semaphore;
 
 use crate::{
-    Resolver, Temporary, attachments::Attachments, authentication::Verifier, clamd, forged::filtered,
-    message::Collector, milter, relay, results, rspamd, spf,
+    Resolver, Temporary, attachments::Attachments, authentication::Verifier, author, clamd, forged::filtered,
+    message::collected, milter, relay, results, rspamd, spf,
 };
 
 /// Has the same records for all names, and counts the queries.
@@ -43,15 +42,15 @@ pub fn fuzz_spf(data: &[u8]) {
     assert!(dns.1.load(Ordering::Relaxed) <= 1 + 10 * 11 + 11 + 1);
 }
 
-/// A message: it is filtered alike in any pieces, and its results are one field in which nothing passes.
+/// A message: it is filtered alike in any pieces, its checked author is the one in ENVELOPE, and its results are one
+/// field in which nothing passes.
 pub fn fuzz_message(data: &[u8]) {
     static VERIFIER: LazyLock<Result<Verifier, String>> = LazyLock::new(Verifier::new);
     let whole = filtered(data, data.len().max(1));
     assert_eq!(filtered(data, 3), whole);
     assert_eq!(filtered(&whole, 5), whole);
-    let mut collector = Collector::new(Arc::new(Semaphore::new(1)), true);
-    data.chunks(7).for_each(|piece| collector.push(piece));
-    let (message, dns) = (collector.finish(), Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0)));
+    let (message, dns) = (collected(data, 7), Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0)));
+    author::assert_is_shown(&message);
     drop(relay::client(&message.header));
     let (Ok(verifier), Ok(id)) = (&*VERIFIER, DomainName::parse("mx.example")) else { unreachable!("fixed input") };
     let entries = verifier.check(&message, async { None }, (&dns, &dns)).now_or_never();

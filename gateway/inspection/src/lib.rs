@@ -6,6 +6,7 @@
 
 mod attachments;
 mod authentication;
+mod author;
 mod clamd;
 pub mod dmarc_report;
 pub mod filter;
@@ -24,11 +25,10 @@ pub mod spf;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use mail_parser::MessageParser;
 use securanet_dns::Dns;
 use securanet_gateway::{
     clock,
-    inspection::{Arrival, Heading, Inspection, Inspector, Outsider, Report, one_line},
+    inspection::{Arrival, Heading, Inspection, Inspector, Outsider, Report},
     model::{
         DomainName, ReversePath,
         dmarc_report::{Disposition, DmarcCounts},
@@ -47,6 +47,7 @@ use self::{
     dmarc_report::Tally,
     forged::ForgedResults,
     message::{Collector, Message},
+    relay::{Client, Host},
     resolver::{Guarded, Limited},
     results::{Entry, Method},
 };
@@ -120,13 +121,7 @@ impl Inspector for Checks {
     }
 
     fn heading(&self, header: &[u8]) -> Heading {
-        let Some(message) = MessageParser::new().parse_headers(header) else { return Heading::default() };
-        let author = message.from().and_then(|from| from.first()).map(|from| match (from.name(), from.address()) {
-            (Some(name), Some(address)) => format!("{address} ({name})"),
-            (name, address) => address.or(name).unwrap_or_default().to_owned(),
-        });
-        let [author, subject] = [author.as_deref(), message.subject()].map(|text| one_line(text.unwrap_or_default()));
-        Heading { message_id: message.message_id().map(one_line), author, subject }
+        author::heading(header)
     }
 
     fn count(&self, mut message: DmarcCounts, action: Action) {
@@ -153,12 +148,24 @@ struct Running {
     attachments: Option<Attachments>,
 }
 
+impl Running {
+    /// Returns what to store instead of these bytes, if that differs.
+    fn store(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        self.attachments.iter_mut().for_each(|attachments| attachments.push(bytes));
+        self.forged.as_mut().filter(|forged| !forged.is_in_body()).map(|forged| forged.filter(bytes))
+    }
+}
+
 impl Inspection for Running {
     fn read(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         // A signature may cover a field that is removed.
         self.collector.push(bytes);
-        self.attachments.iter_mut().for_each(|attachments| attachments.push(bytes));
-        self.forged.as_mut().filter(|forged| !forged.is_in_body()).map(|forged| forged.filter(bytes))
+        self.store(bytes)
+    }
+
+    fn read_repaired(&mut self, bytes: &[u8], received: &[u8]) -> Option<Vec<u8>> {
+        self.collector.push_repaired(bytes, received);
+        self.store(bytes)
     }
 
     fn finish(self: Box<Self>) -> (Vec<u8>, BoxFuture<'static, Report>) {
@@ -182,27 +189,38 @@ impl Inspection for Running {
 
 impl Shared {
     async fn report(&self, arrival: &Arrival, id: &DomainName, message: &Message) -> Report {
-        let client = match arrival.is_relayed.then(|| relay::client(&message.header)) {
-            Some(relay::Client::Outside(host)) => Some((host.address, host.helo)),
-            Some(_) => None,
-            None => Some((arrival.peer, arrival.helo.clone())),
+        let client = match arrival.is_relayed {
+            true => relay::client(&message.header),
+            false => {
+                Client::Outside(Host { address: arrival.peer, name: None, helo: arrival.helo.clone(), login: None })
+            }
         };
         // Mail that began within the organisation has nothing to check.
-        if client.is_none() && !message.is_signed() {
+        if matches!(client, Client::User(_) | Client::Internal(_)) && !message.is_signed() {
             return Report::default();
         }
         let began = Instant::now();
         let [first, second] = [IDENTIFIERS_TIME_MAX, TIME_MAX].map(|time| Limited::new(&self.dns, began + time));
         let spf = async {
-            let (address, helo) = client.as_ref()?;
-            Some(check_spf(&first, *address, helo, &arrival.sender).await)
+            match &client {
+                Client::Outside(host) => Some(check_spf(&first, host.address, &host.helo, &arrival.sender).await),
+                Client::NotUnderstood => Some(Entry::of_unknown_client()),
+                Client::User(_) | Client::Internal(_) => None,
+            }
         };
         let checked = self.verifier.check(message, spf, (&first, &second)).await;
         checked.entries.iter().for_each(metric::checked);
-        // A private address is a device of the organisation, or a load balancer that hides the client.
-        let report = match client.filter(|(address, _)| relay::is_public(*address)) {
-            Some((address, _)) => self.judge(arrival, address, &checked, &second).await,
-            None => Report::default(),
+        let report = match &client {
+            Client::Outside(host) if relay::is_public(host.address) => {
+                self.judge(arrival, host.address, &checked, &second).await
+            }
+            Client::NotUnderstood => {
+                tracing::warn!(mail = arrival.id, relay = %arrival.peer, "Received field not understood, SPF not checked");
+                // A report would name the relay as the source.
+                Report { dmarc: None, ..self.judge(arrival, arrival.peer, &checked, &second).await }
+            }
+            // A private address is a device of the organisation, or a load balancer that hides the client.
+            Client::Outside(_) | Client::User(_) | Client::Internal(_) => Report::default(),
         };
         let results = Some(results::summary(&checked.entries));
         Report { fields: results::field(id, checked.entries), results, ..report }

@@ -1,6 +1,6 @@
 //! DNS as the checks use it: records or a temporary failure, within a time limit.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use securanet_dns::{Absent, Dns, DnsFailure, Kind, Value};
@@ -9,10 +9,13 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::metric;
+use crate::{metric, spf};
 
 /// While no resolver responds, lookups fail at once, and one of them is tried in the background in this time.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The sender runs the name servers for its address, and must not use up the time of SPF with them.
+const REVERSE_TIME_MAX: Duration = Duration::from_secs(6);
 
 /// A lookup has failed or taken too long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +29,11 @@ pub trait Resolver: Sync {
     /// Whether a name exists, or may exist.
     fn exists(&self, _name: &str) -> impl Future<Output = bool> + Send {
         async { true }
+    }
+
+    /// The names in the PTR records of an address that lead back to it.
+    fn confirmed_names(&self, address: IpAddr) -> impl Future<Output = Result<Vec<String>, Temporary>> + Send {
+        spf::confirmed_names(self, address)
     }
 
     /// The TXT records of a name.
@@ -114,6 +122,11 @@ impl<'r, R> Limited<'r, R> {
 }
 
 impl<R: Resolver> Resolver for Limited<'_, R> {
+    async fn confirmed_names(&self, address: IpAddr) -> Result<Vec<String>, Temporary> {
+        let deadline = self.deadline.min(Instant::now() + REVERSE_TIME_MAX);
+        timeout_at(deadline, self.inner.confirmed_names(address)).await.unwrap_or(Err(Temporary))
+    }
+
     async fn exists(&self, name: &str) -> bool {
         timeout_at(self.deadline, self.inner.exists(name)).await.unwrap_or(true)
     }

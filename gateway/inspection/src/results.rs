@@ -7,6 +7,8 @@ const FIELD_BYTES: usize = 512;
 /// The results of most messages fit into this size.
 const USUAL_BYTES: usize = 256;
 
+const UNKNOWN_CLIENT: &str = "not checked: the Received field of the relay is not understood";
+
 /// A result (RFC 8601 2.7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
@@ -83,6 +85,15 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) const fn new(method: Method, verdict: Verdict) -> Self {
         Self { method, verdict, reason: None, subject: None, selector: String::new() }
+    }
+
+    /// The result of SPF if a relay's client is not known.
+    pub(crate) fn of_unknown_client() -> Self {
+        Self::new(Method::Spf, Verdict::TempError).because(UNKNOWN_CLIENT)
+    }
+
+    pub(crate) fn is_of_unknown_client(&self) -> bool {
+        self.reason == Some(UNKNOWN_CLIENT)
     }
 
     /// Text of the sender that is no domain name is left out.

@@ -2,15 +2,19 @@
 
 use mail_auth::{
     AuthenticatedMessage, DkimResult, MessageAuthenticator, Parameters,
-    common::crypto::{Algorithm, HashAlgorithm},
+    common::{
+        crypto::{Algorithm, HashAlgorithm},
+        verify::VerifySignature,
+    },
 };
 use securanet_gateway::model::DomainName;
 
 use super::{
-    dkim::{RSA_BYTES_MIN, SIGNED_FIELDS_MAX},
-    records::Records,
+    dkim::{self, RSA_BYTES_MIN, SIGNED_FIELDS_MAX},
+    signed::Repairs,
 };
 use crate::{
+    Resolver,
     message::Message,
     results::{Entry, Method, Verdict},
 };
@@ -18,7 +22,11 @@ use crate::{
 const SETS_MAX: usize = 50;
 
 /// Whether a chain needs validation; its result if that is known without keys. Adds the body hash that mail-auth needs.
-pub(super) fn prepare(parsed: &mut AuthenticatedMessage<'_>, message: &Message) -> Result<bool, Entry> {
+pub(super) fn prepare(
+    parsed: &mut AuthenticatedMessage<'_>,
+    message: &Message,
+    repairs: &Repairs,
+) -> Result<bool, Entry> {
     let (signatures, seals) = (&parsed.ams_headers, &parsed.as_headers);
     if !parsed.has_arc_errors && signatures.len() + seals.len() + parsed.aar_headers.len() == 0 {
         return Ok(false);
@@ -32,6 +40,7 @@ pub(super) fn prepare(parsed: &mut AuthenticatedMessage<'_>, message: &Message) 
         !parsed.has_arc_errors
             && seals.len() <= SETS_MAX
             && last.h.len() <= SIGNED_FIELDS_MAX
+            && !repairs.affect(&last.h)
             && is_strong(last.a, &last.b)
             && seals.iter().all(|seal| is_strong(seal.header.a, &seal.header.b))
     });
@@ -44,10 +53,13 @@ pub(super) fn prepare(parsed: &mut AuthenticatedMessage<'_>, message: &Message) 
 /// The result, and the last sealer if it has recorded that DMARC passed.
 pub(super) async fn check(
     authenticator: &MessageAuthenticator,
+    dns: &impl Resolver,
     parsed: &AuthenticatedMessage<'_>,
-    keys: &Records,
 ) -> (Entry, Option<DomainName>) {
-    let output = authenticator.verify_arc(Parameters::new(parsed).with_txt_cache(keys)).await;
+    let seals = parsed.as_headers.iter().map(|field| field.header.domain_key());
+    let names = seals.chain(parsed.ams_headers.last().map(|field| field.header.domain_key())).collect();
+    let keys = dkim::keys(dns, names).await;
+    let output = authenticator.verify_arc(Parameters::new(parsed).with_txt_cache(&keys)).await;
     let verdict = match output.result() {
         DkimResult::Pass => Verdict::Pass,
         DkimResult::TempError(_) => Verdict::TempError,

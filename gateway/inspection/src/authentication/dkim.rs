@@ -3,18 +3,23 @@
 use std::sync::LazyLock;
 
 use mail_auth::{
-    AuthenticatedMessage, DkimOutput, DkimResult, Error, Txt,
+    AuthenticatedMessage, DkimOutput, DkimResult, Error, MessageAuthenticator, Parameters, Txt,
     common::{
         crypto::{Algorithm, HashAlgorithm},
         parse::TxtRecordParser,
         to_a_label,
         verify::{DomainKey, VerifySignature},
     },
-    dkim::{DkimError, Signature},
+    dkim::{Canonicalization, DkimError, Signature},
 };
-use securanet_gateway::model::DomainName;
+use securanet_gateway::{inspection::is_within, model::DomainName};
 
-use super::records::{Parser, Record, Records};
+use super::{
+    dmarc::may_align,
+    records::{Parser, Records},
+    signed::{RelaxedField, Repairs},
+    tags::{self, Tag},
+};
 use crate::{
     Resolver,
     message::Message,
@@ -27,25 +32,27 @@ pub(super) const SIGNED_FIELDS_MAX: usize = 200;
 /// An RSA signature has the size of its key.
 pub(super) const RSA_BYTES_MIN: usize = 1024 / 8;
 
-static PARSER: LazyLock<Parser> = LazyLock::new(|| Parser::new(first_key));
+static PARSER: LazyLock<Parser<Txt>> = LazyLock::new(|| Parser::new(first_key));
 
 /// Leaves the signatures to verify in the message, those of the author's domain first. Returns the results of others.
 pub(super) fn prepare(
     parsed: &mut AuthenticatedMessage<'_>,
     message: &Message,
     author: Option<&DomainName>,
+    repairs: &Repairs,
 ) -> Vec<Entry> {
-    let is_signature = |name: &[u8]| name.trim_ascii().eq_ignore_ascii_case(b"dkim-signature");
-    let is_any_invalid = parsed.errors.drain(..).any(|field| is_signature(field.name));
     let mut ignored =
-        Vec::from_iter(is_any_invalid.then(|| entry(Verdict::Neutral, None).because("invalid signature")));
-    parsed.dkim_headers.sort_by_key(|field| author.is_none_or(|author| !author.as_str().ends_with(&field.header.d)));
+        Vec::from_iter(parsed.has_dkim_errors.then(|| entry(Verdict::Neutral, None).because("invalid signature")));
+    let author = author.map_or("", DomainName::as_str);
+    parsed.dkim_headers.sort_by_key(|field| {
+        let signer = to_a_label(&field.header.d);
+        (!may_align(&signer, author), !is_within(author, &signer))
+    });
     parsed.dkim_headers.truncate(SIGNATURES_MAX);
-    parsed.body_hashes.clear();
     parsed.dkim_headers.retain_mut(|field| {
         let signature = &mut field.header;
         let hash = message.body_hash(signature.cb);
-        if let Some(reason) = weakness(signature, &hash) {
+        if let Some(reason) = weakness(signature, &hash, repairs) {
             ignored.push(entry(Verdict::Policy, Some(signature)).because(reason));
             return false;
         }
@@ -60,34 +67,74 @@ pub(super) fn prepare(
 }
 
 /// Why a signature does not count.
-fn weakness(signature: &Signature, body_hash: &[u8]) -> Option<&'static str> {
+fn weakness(signature: &Signature, body_hash: &[u8], repairs: &Repairs) -> Option<&'static str> {
     Some(match signature.a {
         Algorithm::RsaSha1 => "rsa-sha1",
         Algorithm::RsaSha256 if signature.b.len() < RSA_BYTES_MIN => "key below 1024 bits",
         _ if signature.l > 0 && signature.bh != body_hash => "l= does not cover the whole body",
         _ if !signature.h.iter().any(|name| name.eq_ignore_ascii_case("from")) => "From is not signed",
         _ if signature.h.len() > SIGNED_FIELDS_MAX => "too many signed fields",
+        _ if repairs.affect(&signature.h) => "a bare CR changes the header",
         _ => return None,
     })
 }
 
-/// The public keys for the signatures, and for the ARC chain if that is validated.
-pub(super) async fn keys(dns: &impl Resolver, parsed: &AuthenticatedMessage<'_>, has_chain: bool) -> Records {
-    let mut names: Vec<_> = parsed.dkim_headers.iter().map(|field| field.header.domain_key()).collect();
-    if has_chain {
-        names.extend(parsed.as_headers.iter().map(|field| field.header.domain_key()));
-        names.extend(parsed.ams_headers.last().map(|field| field.header.domain_key()));
-    }
+/// The public keys with these names.
+pub(super) async fn keys(dns: &impl Resolver, names: Vec<String>) -> Records {
     Records::fetch(dns, names, &PARSER).await
 }
 
-fn first_key(texts: &[Vec<u8>]) -> Option<Record> {
-    texts.iter().find_map(|text| DomainKey::parse(text).ok()).map(|key| Txt::from(key).into())
+fn first_key(texts: &[Vec<u8>]) -> Option<Txt> {
+    let usable = texts.iter().filter(|text| !tags::tags(text).any(|tag| excludes_signatures(&tag)));
+    usable.map(|text| tags::join(tags::tags(text))).find_map(|text| DomainKey::parse(&text).ok()).map(Txt::from)
+}
+
+/// Whether a tag of a key excludes SHA-256 or mail (RFC 6376 3.6.1). Slips such as `h=rsa-sha256`, or a selector in
+/// `s=`, name no other hash or service, and exclude nothing.
+fn excludes_signatures(tag: &Tag<'_>) -> bool {
+    match (tag.name().as_str(), tag.word()) {
+        ("h", hashes) => hashes.contains(|c: char| c.is_ascii_digit()) && !hashes.contains("256"),
+        ("s", services) => services.contains("tlsrpt") && !services.contains("mail") && !services.contains('*'),
+        _ => false,
+    }
+}
+
+/// Verifies the signatures that [`prepare`] has left.
+pub(super) async fn verify(
+    authenticator: &MessageAuthenticator,
+    dns: &impl Resolver,
+    parsed: &AuthenticatedMessage<'_>,
+    is_repaired: bool,
+) -> Vec<Entry> {
+    let keys = keys(dns, parsed.dkim_headers.iter().map(|field| field.header.domain_key()).collect()).await;
+    if !is_repaired {
+        return results(authenticator, parsed, &keys).await;
+    }
+    // The header may have a bare CR. We build the relaxed form, and mail-auth hashes it like the simple one.
+    let relax = |(name, value): &(&[u8], &[u8])| RelaxedField::new(name, value);
+    let fields: Vec<_> = parsed.headers.iter().map(relax).collect();
+    let (mut simple, mut relaxed) = (parsed.clone(), parsed.clone());
+    simple.dkim_headers.retain(|field| field.header.ch == Canonicalization::Simple);
+    relaxed.dkim_headers.retain(|field| field.header.ch == Canonicalization::Relaxed);
+    let own: Vec<_> = relaxed.dkim_headers.iter().map(|field| relax(&(field.name, field.value))).collect();
+    relaxed.headers = fields.iter().map(|field| (&*field.name, &*field.value)).collect();
+    for (field, own) in relaxed.dkim_headers.iter_mut().zip(&own) {
+        (field.name, field.value, field.header.ch) = (&own.name, &own.value, Canonicalization::Simple);
+    }
+    [results(authenticator, &simple, &keys).await, results(authenticator, &relaxed, &keys).await].concat()
+}
+
+async fn results(
+    authenticator: &MessageAuthenticator,
+    parsed: &AuthenticatedMessage<'_>,
+    keys: &Records,
+) -> Vec<Entry> {
+    authenticator.verify_dkim(Parameters::new(parsed).with_txt_cache(keys)).await.iter().map(entry_of).collect()
 }
 
 /// All results, those of valid signatures first.
-pub(super) fn entries(outputs: &[DkimOutput<'_>], ignored: Vec<Entry>) -> Vec<Entry> {
-    let mut entries: Vec<_> = outputs.iter().map(entry_of).chain(ignored).collect();
+pub(super) fn entries(mut entries: Vec<Entry>, ignored: Vec<Entry>) -> Vec<Entry> {
+    entries.extend(ignored);
     entries.sort_by_key(|entry| entry.verdict != Verdict::Pass);
     if entries.is_empty() { vec![entry(Verdict::None, None)] } else { entries }
 }
@@ -112,4 +159,23 @@ fn entry(verdict: Verdict, signature: Option<&Signature>) -> Entry {
     entry.selector =
         signature.iter().flat_map(|signature| signature.s.chars()).filter(char::is_ascii_graphic).take(63).collect();
     entry
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rfc_6376_3_6_1_key_is_ignored_only_if_it_excludes_the_signature() {
+        let is_key = |tags: &str| {
+            first_key(&[format!("{tags}; k=ed25519; p=11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=").into()]).is_some()
+        };
+        for tags in ["h=sha1", "v=DKIM1; H = SHA1", "h=sha512", "s=tlsrpt", "v=DKIM2"] {
+            assert!(!is_key(tags), "{tags}");
+        }
+        for tags in ["h=sha1:sha256", "h=rsa-sha256", "h=", "s=tlsrpt:email", "s=*", "s=s1", "t=y; v=dkim1", "n=a;b c"]
+        {
+            assert!(is_key(tags), "{tags}");
+        }
+    }
 }

@@ -1,27 +1,20 @@
-//! DMARC (RFC 9989): fetches the records of the tree walks, and names the result.
+//! DMARC (RFC 9989): compares the domains of SPF and DKIM with the author's.
+//!
+//! The sender chooses those domains, and may choose a subdomain whose name servers do not respond. So a failed lookup
+//! gives `temperror` only for the author's domain and the names above it. For other names DMARC fails, with a doubt.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use mail_auth::{
-    AuthenticatedMessage, DkimOutput, DkimResult, DmarcResult, DnsError, Error, MessageAuthenticator, Parameters,
-    SpfOutput, SpfResult, Txt,
-    common::parse::TxtRecordParser,
-    dmarc::{Alignment, Dmarc, Policy, verify::DmarcParameters},
+use securanet_gateway::{
+    inspection::is_within,
+    model::{DomainName, dmarc_report::Disposition},
 };
-use securanet_gateway::model::{Address, DomainName, dmarc_report::Disposition};
 
-use super::records::{Parser, Record, Records};
+use super::policy::{self, Published, Relation};
 use crate::{
     Resolver, Temporary,
     results::{Entry, Method, Verdict},
 };
-
-/// After the domain itself, a tree walk continues with at most so many labels (4.10).
-const WALK_LABELS_MAX: usize = 7;
-/// Addresses that get a report.
-const REPORT_ADDRESSES_MAX: usize = 3;
-
-static PARSER: LazyLock<Parser> = LazyLock::new(|| Parser::new(only_record));
 
 /// The result of DMARC.
 pub(crate) struct Evaluation {
@@ -30,115 +23,132 @@ pub(crate) struct Evaluation {
     pub(crate) requested: Disposition,
     pub(crate) is_spf_aligned: bool,
     pub(crate) is_dkim_aligned: bool,
+    /// It has failed, but a subdomain that might have made it pass was not checked.
+    pub(crate) is_doubtful: bool,
     /// The domain and the text of the record, if it requests reports.
     pub(crate) reported: Option<(DomainName, Arc<str>)>,
 }
 
-/// `None` if the result would depend on SPF, which was not checked.
-pub(super) async fn check(
-    authenticator: &MessageAuthenticator,
-    dns: &impl Resolver,
-    (parsed, author): (&AuthenticatedMessage<'_>, &DomainName),
-    spf: Option<&Entry>,
-    signatures: &[DkimOutput<'_>],
-) -> Option<Evaluation> {
-    let (author, sender) = (author.as_str(), spf.map_or("", Entry::domain));
-    let spf_output = SpfOutput::new(sender.to_owned()).with_result(match spf.map(|spf| spf.verdict) {
-        Some(Verdict::Pass) => SpfResult::Pass,
-        Some(Verdict::TempError) => SpfResult::TempError,
-        _ => SpfResult::None,
-    });
-    let records = fetch(dns, author, &identifiers(author, sender, signatures)).await;
-    let parameters = DmarcParameters::new(parsed, signatures, sender, &spf_output);
-    let output = authenticator.verify_dmarc(Parameters::new(parameters).with_txt_cache(&records)).await;
-    let verdict = match output.result() {
-        DmarcResult::Pass => Verdict::Pass,
-        DmarcResult::Fail(_) => spf.map(|_| Verdict::Fail)?,
-        DmarcResult::TempError(_) => Verdict::TempError,
-        DmarcResult::PermError(_) => Verdict::PermError,
-        DmarcResult::None => Verdict::None,
-    };
-    let applied = output.dmarc_record().and_then(|record| Some((records.owner_of(record)?, record)));
-    let mut policy = output.policy();
-    // mail-auth cannot query whether the subdomain exists.
-    if let Some(((owner, _), record)) = applied
-        && (verdict == Verdict::Fail && owner != author && record.np != record.sp && !record.t)
-        && !dns.exists(author).await
-    {
-        policy = record.np;
-    }
-    let reported = applied.and_then(|((owner, fetched), _)| Some((owner, fetched.report_tags.clone()?)));
-    Some(Evaluation {
-        entry: Entry::new(Method::Dmarc, verdict).about("header.from", author),
-        requested: disposition(policy),
-        is_spf_aligned: *output.spf_result() == DmarcResult::Pass,
-        is_dkim_aligned: *output.dkim_result() == DmarcResult::Pass,
-        reported: reported.and_then(|(owner, tags)| Some((DomainName::parse(owner).ok()?, tags))),
-    })
+/// What a result of SPF or DKIM says about the author, the best last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Support {
+    None,
+    Doubtful,
+    NotChecked,
+    Aligned,
 }
 
-const fn disposition(policy: Policy) -> Disposition {
-    match policy {
-        Policy::Reject => Disposition::Reject,
-        Policy::Quarantine => Disposition::Quarantine,
-        Policy::None | Policy::Unspecified => Disposition::None,
+/// The author's domain and its record.
+pub(super) struct Author<'a> {
+    domain: &'a str,
+    published: Result<Option<Published<'a>>, Temporary>,
+}
+
+impl<'a> Author<'a> {
+    /// Looks the record up. It depends on no other check, so that none can use up its time.
+    pub(super) async fn find(dns: &impl Resolver, domain: &'a DomainName) -> Self {
+        Self { domain: domain.as_str(), published: policy::find(dns, domain.as_str()).await }
+    }
+
+    /// `None` if the result would depend on SPF, which does not apply.
+    pub(super) async fn check(
+        &self,
+        dns: &impl Resolver,
+        spf: Option<&Entry>,
+        signatures: &[Entry],
+    ) -> Option<Evaluation> {
+        let Published { owner, record } = match &self.published {
+            Ok(Some(published)) => published,
+            Ok(None) => return Some(self.evaluation(Verdict::None)),
+            Err(Temporary) => return Some(self.evaluation(Verdict::TempError)),
+        };
+        let (of_spf, of_dkim) = futures::join!(
+            self.best_support(dns, spf.map(std::slice::from_ref).unwrap_or_default(), record.is_spf_strict),
+            self.best_support(dns, signatures, record.is_dkim_strict),
+        );
+        let verdict = match of_spf.max(of_dkim) {
+            Support::Aligned => Verdict::Pass,
+            Support::NotChecked => Verdict::TempError,
+            Support::Doubtful | Support::None => spf.map(|_| Verdict::Fail)?,
+        };
+        let depends_on_existence = verdict == Verdict::Fail
+            && record.requested(Relation::Subdomain) != record.requested(Relation::MissingSubdomain);
+        let relation = match *owner == self.domain {
+            true => Relation::Owner,
+            false if depends_on_existence && !dns.exists(self.domain).await => Relation::MissingSubdomain,
+            false => Relation::Subdomain,
+        };
+        Some(Evaluation {
+            requested: record.requested(relation),
+            is_spf_aligned: of_spf == Support::Aligned,
+            is_dkim_aligned: of_dkim == Support::Aligned,
+            is_doubtful: of_spf.max(of_dkim) == Support::Doubtful,
+            reported: record.report_tags.clone().and_then(|tags| Some((DomainName::parse(owner).ok()?, tags))),
+            ..self.evaluation(verdict)
+        })
+    }
+
+    fn evaluation(&self, verdict: Verdict) -> Evaluation {
+        Evaluation {
+            entry: Entry::new(Method::Dmarc, verdict).about("header.from", self.domain),
+            requested: Disposition::None,
+            is_spf_aligned: false,
+            is_dkim_aligned: false,
+            is_doubtful: false,
+            reported: None,
+        }
+    }
+
+    async fn best_support(&self, dns: &impl Resolver, entries: &[Entry], is_strict: bool) -> Support {
+        if entries.iter().any(|entry| entry.verdict == Verdict::Pass && entry.domain() == self.domain) {
+            return Support::Aligned;
+        }
+        let counted = entries.iter().filter(|entry| matches!(entry.verdict, Verdict::Pass | Verdict::TempError));
+        let all = futures::future::join_all(counted.map(|entry| self.support(dns, entry, is_strict))).await;
+        all.into_iter().max().unwrap_or(Support::None)
+    }
+
+    /// `entry` has passed or was not checked.
+    async fn support(&self, dns: &impl Resolver, entry: &Entry, is_strict: bool) -> Support {
+        let domain = entry.domain();
+        if entry.is_of_unknown_client() || domain == self.domain {
+            return Support::NotChecked;
+        }
+        if is_strict || !may_align(domain, self.domain) {
+            return Support::None;
+        }
+        if entry.verdict == Verdict::Pass {
+            return match is_same_organisation(dns, self.domain, domain).await {
+                Ok(true) => Support::Aligned,
+                Ok(false) => Support::None,
+                Err(Temporary) => Support::NotChecked,
+            };
+        }
+        match policy::organisation(dns, self.domain).await {
+            Ok(organisation) if !is_within(domain, organisation) => Support::None,
+            _ if is_within(self.domain, domain) => Support::NotChecked,
+            _ => Support::Doubtful,
+        }
     }
 }
 
-/// The tags of a record that a report needs.
-fn report_tags(record: &Dmarc) -> String {
-    let [p, sp, np] =
-        [record.p, record.sp, record.np].map(|one| ["none", "quarantine", "reject"][disposition(one) as usize]);
-    let [adkim, aspf] = [record.adkim, record.aspf].map(|mode| if mode == Alignment::Strict { 's' } else { 'r' });
-    let addresses = record.rua.iter().filter_map(|uri| Address::parse(uri.uri()).ok()).take(REPORT_ADDRESSES_MAX);
-    let rua = addresses.map(|address| format!("mailto:{address}")).collect::<Vec<_>>().join(",");
-    let t = if record.t { 'y' } else { 'n' };
-    format!("v=DMARC1; p={p}; sp={sp}; np={np}; adkim={adkim}; aspf={aspf}; t={t}; rua={rua}")
+/// Whether two names may have the same organisational domain; needs no lookup.
+pub(super) fn may_align(one: &str, other: &str) -> bool {
+    one.rsplit('.').take(2).eq(other.rsplit('.').take(2))
+}
+
+/// Whether two names have the same organisational domain. Nothing outside that of `domain` is looked up for `other`.
+pub(crate) async fn is_same_organisation(dns: &impl Resolver, domain: &str, other: &str) -> Result<bool, Temporary> {
+    if !may_align(domain, other) {
+        return Ok(false);
+    }
+    let organisation = policy::organisation(dns, domain).await?;
+    Ok(is_within(other, organisation) && policy::organisation(dns, other).await? == organisation)
 }
 
 /// Whether a record applies to a domain.
 pub(crate) async fn has_record(dns: &impl Resolver, domain: &str) -> Result<bool, Temporary> {
-    let records = Records::fetch(dns, walk(domain), &PARSER).await;
-    let is_found = records.all().any(|record| matches!(record, Txt::Dmarc(_)));
-    let has_failed = records.all().any(|record| matches!(record, Txt::Error(Error::Dns(DnsError::Resolver(_)))));
-    if has_failed && !is_found { Err(Temporary) } else { Ok(is_found) }
-}
-
-/// The author's domain, and the identifiers that may have the same organisation.
-fn identifiers<'a>(author: &'a str, sender: &'a str, signatures: &'a [DkimOutput<'_>]) -> Vec<&'a str> {
-    let counts = |output: &&DkimOutput<'_>| matches!(output.result(), DkimResult::Pass | DkimResult::TempError(_));
-    let signers = signatures.iter().filter(counts).filter_map(|output| Some(output.signature()?.d.as_str()));
-    let may_align = |domain: &&str| domain.rsplit('.').take(2).eq(author.rsplit('.').take(2));
-    signers.chain([author, sender]).filter(may_align).collect()
-}
-
-/// The records of the tree walks. None is needed if the author's domain has a record and is the only identifier
-/// (4.10.2).
-async fn fetch(dns: &impl Resolver, author: &str, identifiers: &[&str]) -> Records {
-    if identifiers.iter().all(|domain| *domain == author) {
-        let own = Records::fetch(dns, vec![record_name(author)], &PARSER).await;
-        if own.all().any(|record| !matches!(record, Txt::Error(Error::Dns(DnsError::InvalidRecordType)))) {
-            return own.complete();
-        }
-    }
-    Records::fetch(dns, identifiers.iter().copied().flat_map(walk).collect(), &PARSER).await
-}
-
-fn record_name(domain: &str) -> String {
-    ["_dmarc.", domain, "."].concat()
-}
-
-fn walk(domain: &str) -> Vec<String> {
-    let parents = domain.rmatch_indices('.').take(WALK_LABELS_MAX).map(|(dot, _)| &domain[dot + 1..]);
-    parents.chain([domain]).map(record_name).collect()
-}
-
-/// Several records at one name are all ignored (4.10).
-fn only_record(texts: &[Vec<u8>]) -> Option<Record> {
-    let mut records = texts.iter().filter_map(|text| Dmarc::parse(text).ok());
-    let record = records.next().filter(|_| records.next().is_none())?;
-    let report_tags = (!record.rua.is_empty()).then(|| report_tags(&record).into());
-    Some(Record { txt: record.into(), report_tags })
+    Ok(policy::find(dns, domain).await?.is_some())
 }
 
 #[cfg(test)]
@@ -149,36 +159,64 @@ mod tests {
 
     use super::*;
 
-    /// `a.example` has this record; the queried names are collected.
+    /// `a.example` has this record, and lookups with the label `lame` fail; the queried names are collected.
     struct Zone(&'static str, Mutex<Vec<String>>);
 
     impl Resolver for Zone {
         async fn lookup(&self, name: &str, _: Kind) -> Result<Vec<Value>, Temporary> {
             self.1.lock().push(name.replace("_dmarc.", ""));
-            Ok(Vec::from_iter((name == "_dmarc.a.example").then(|| Value::Text(self.0.into()))))
+            let text = match name {
+                "_dmarc.a.example" => Some(self.0),
+                "_dmarc.own.a.example" => Some("v=DMARC1; p=none; psd=n"),
+                "_dmarc.suffix.example" => Some("v=DMARC1; p=reject; psd=y"),
+                _ if name.contains(".lame.") => return Err(Temporary),
+                _ => None,
+            };
+            Ok(Vec::from_iter(text.map(|text| Value::Text(text.into()))))
         }
     }
 
-    /// The policy that was found, and the queried names.
-    fn fetched(record: &'static str, identifiers: &[&str]) -> (Policy, String) {
-        let zone = Zone(record, Mutex::default());
-        let records = fetch(&zone, identifiers[0], identifiers).now_or_never().unwrap();
-        let policy = records.all().find_map(|txt| if let Txt::Dmarc(dmarc) = txt { Some(dmarc.p) } else { None });
-        (policy.unwrap(), zone.1.into_inner().join(" "))
+    fn evaluate(zone: &Zone, author: &str, verdict: Verdict, sender: &str) -> Evaluation {
+        let (author, spf) = (DomainName::parse(author).unwrap(), Entry::new(Method::Spf, verdict).about("", sender));
+        async { Author::find(zone, &author).await.check(zone, Some(&spf), &[]).await }.now_or_never().unwrap().unwrap()
+    }
+
+    #[test]
+    fn failed_lookup_gives_temperror_only_for_names_of_the_author() {
+        use Verdict::{Fail, Pass, TempError};
+        let zone = Zone("v=DMARC1; p=reject", Mutex::default());
+        for (author, spf, sender, expected, is_doubtful) in [
+            ("a.example", TempError, "a.example", TempError, false),
+            ("b.a.example", TempError, "a.example", TempError, false),
+            ("lame.a.example", Fail, "b.example", TempError, false),
+            ("a.example", TempError, "x.lame.a.example", Fail, true),
+            ("b.a.example", TempError, "lame.a.example", Fail, true),
+            ("a.example", Fail, "x.lame.a.example", Fail, false),
+            ("a.example", TempError, "lame.example", Fail, false),
+            ("a.example", Pass, "b.a.example", Pass, false),
+            ("a.example", Pass, "own.a.example", Fail, false),
+            ("b.suffix.example", Pass, "c.b.suffix.example", Pass, false),
+            ("b.suffix.example", Pass, "lame.suffix.example", Fail, false),
+        ] {
+            let found = evaluate(&zone, author, spf, sender);
+            assert_eq!((found.entry.verdict, found.is_doubtful), (expected, is_doubtful), "{author} by {sender}");
+        }
     }
 
     #[test]
     fn rfc_9989_4_10_2_tree_is_walked_only_if_the_result_depends_on_it() {
-        let queried = |identifiers: &[&str]| fetched("v=DMARC1; p=none", identifiers).1;
-        assert_eq!(queried(&["a.example", "a.example"]), "a.example");
-        assert_eq!(queried(&["a.example", "b.a.example"]), "a.example b.a.example example");
-        assert!(queried(&["b.a.example"]).ends_with("a.example b.a.example example"));
+        for (verdict, sender) in [(Verdict::Pass, "a.example"), (Verdict::Fail, "b.a.example")] {
+            let zone = Zone("v=DMARC1; p=none", Mutex::default());
+            evaluate(&zone, "a.example", verdict, sender);
+            assert_eq!(zone.1.into_inner(), ["a.example"]);
+        }
     }
 
     #[test]
     fn changed_record_is_parsed_again() {
-        for (record, policy) in [("v=DMARC1; p=none", Policy::None), ("v=DMARC1; p=reject", Policy::Reject)] {
-            assert_eq!([(); 2].map(|()| fetched(record, &["a.example"]).0), [policy; 2]);
+        for (record, policy) in [("v=DMARC1; p=none", Disposition::None), ("v=DMARC1; p=reject", Disposition::Reject)] {
+            let zone = Zone(record, Mutex::default());
+            assert_eq!([(); 2].map(|()| evaluate(&zone, "a.example", Verdict::Fail, "").requested), [policy; 2]);
         }
     }
 }

@@ -1,19 +1,25 @@
-//! DKIM, DMARC and ARC with the crate mail-auth, which gets its DNS records from us and never queries by itself.
+//! DKIM, DMARC and ARC. The crate mail-auth verifies signatures; it gets fields and keys from us, and neither reads a
+//! header nor queries DNS by itself.
 
 mod arc;
 mod dkim;
 mod dmarc;
+mod policy;
 mod records;
+pub(crate) mod signed;
+mod tags;
 
+use futures::future::OptionFuture;
 use mail_auth::{
-    AuthenticatedMessage, MessageAuthenticator, Parameters,
+    MessageAuthenticator,
     hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts},
 };
 use securanet_gateway::model::DomainName;
 
-pub(crate) use self::dmarc::has_record as has_dmarc_record;
+pub(crate) use self::dmarc::{has_record as has_dmarc_record, is_same_organisation};
+use self::{dmarc::Author, signed::Repairs};
 use crate::{
-    Resolver,
+    Resolver, author,
     message::Message,
     results::{Entry, Method, Verdict},
 };
@@ -54,22 +60,30 @@ impl Verifier {
             let entries = spf.await.into_iter().chain([Method::Dkim, Method::Dmarc].map(unchecked)).collect();
             return Checked { entries, is_too_large: true, ..Checked::default() };
         }
-        let mut parsed = AuthenticatedMessage::parse_with_opts(&message.header, None, false).unwrap_or_default();
-        let author = author(&parsed);
-        let ignored = dkim::prepare(&mut parsed, message, author.as_ref());
-        let chain = arc::prepare(&mut parsed, message);
-        let (spf, keys) = futures::join!(spf, dkim::keys(dns.0, &parsed, matches!(chain, Ok(true))));
-        let outputs = self.0.verify_dkim(Parameters::new(&parsed).with_txt_cache(&keys)).await;
-        let (arc, sealer) = match chain {
-            Ok(true) => {
-                let (arc, sealer) = arc::check(&self.0, &parsed, &keys).await;
-                (Some(arc), sealer)
+        let (author, repairs) = (author::domain(message), Repairs::of(message));
+        let mut parsed = signed::parse(message.received_header());
+        let ignored = dkim::prepare(&mut parsed, message, author.as_ref(), &repairs);
+        let chain = arc::prepare(&mut parsed, message, &repairs);
+        let arc = async {
+            match chain {
+                Ok(true) => {
+                    let (arc, sealer) = arc::check(&self.0, dns.0, &parsed).await;
+                    (Some(arc), sealer)
+                }
+                other => (other.err(), None),
             }
-            other => (other.err(), None),
         };
-        let (dmarc, entry) = match &author {
-            Some(author) => {
-                let dmarc = dmarc::check(&self.0, dns.1, (&parsed, author), spf.as_ref(), &outputs).await;
+        // None waits for another: the sender chooses most names, and may choose ones that use up the time.
+        let (policy, verified, spf, (arc, sealer)) = futures::join!(
+            OptionFuture::from(author.as_ref().map(|author| Author::find(dns.1, author))),
+            dkim::verify(&self.0, dns.0, &parsed, message.is_repaired()),
+            spf,
+            arc,
+        );
+        let signatures = dkim::entries(verified, ignored);
+        let (dmarc, entry) = match policy {
+            Some(policy) => {
+                let dmarc = policy.check(dns.1, spf.as_ref(), &signatures).await;
                 let entry = dmarc.as_ref().map(|dmarc| dmarc.entry.clone());
                 (dmarc, entry)
             }
@@ -77,16 +91,8 @@ impl Verifier {
                 (None, Some(Entry::new(Method::Dmarc, Verdict::PermError).because("From must have exactly one domain")))
             }
         };
-        let entries = spf.into_iter().chain(dkim::entries(&outputs, ignored)).chain(entry).chain(arc).collect();
-        let has_list_id = parsed.headers.iter().any(|(name, _)| name.trim_ascii().eq_ignore_ascii_case(b"list-id"));
+        let entries = spf.into_iter().chain(signatures).chain(entry).chain(arc).collect();
+        let has_list_id = parsed.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"list-id"));
         Checked { entries, author, dmarc, sealer, has_list_id, is_too_large: false }
     }
-}
-
-/// The domain in From. With several fields, a program may show another one than was checked.
-fn author(parsed: &AuthenticatedMessage<'_>) -> Option<DomainName> {
-    let fields = parsed.headers.iter().filter(|(name, _)| name.trim_ascii().eq_ignore_ascii_case(b"from")).count();
-    let mut domains = parsed.from.iter().map(|address| DomainName::parse(address.rsplit_once('@')?.1).ok());
-    let first = domains.next()??;
-    (fields == 1 && domains.all(|other| other.as_ref() == Some(&first))).then_some(first)
 }

@@ -26,7 +26,7 @@ use securanet_gateway::{
 use tokio::time::{sleep, timeout};
 
 pub use self::summary::{Source, Summary};
-use crate::{Checks, Resolver, Temporary};
+use crate::{Checks, Resolver, Temporary, authentication::is_same_organisation};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(3);
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -130,13 +130,14 @@ impl Reporter {
         Ok(())
     }
 
-    /// The addresses of the record. One in another domain must have agreed to get the reports (RFC 9990 4).
+    /// The addresses of the record. One in another organisational domain must have agreed to get the reports (RFC 9990 4).
     async fn recipients(&self, counts: &DmarcCounts) -> Result<Vec<Address>, Temporary> {
         let mut recipients = Vec::new();
         for address in document::addresses(counts) {
             let (host, domain) = (address.domain().as_str(), counts.domain.as_str());
             let consent = format!("{domain}._report._dmarc.{host}");
             if is_within(host, domain)
+                || is_same_organisation(&self.checks.0.dns, domain, host).await?
                 || self.checks.0.dns.text_records(&consent).await?.iter().any(|text| text.starts_with(b"v=DMARC1"))
             {
                 recipients.push(address);

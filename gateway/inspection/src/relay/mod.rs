@@ -7,7 +7,7 @@ mod received;
 
 use std::net::IpAddr;
 
-use mail_auth::AuthenticatedMessage;
+use securanet_text::mime::field::fields;
 
 use self::received::Hop;
 
@@ -41,11 +41,7 @@ pub(crate) struct Host {
 
 /// The client of a message from a relay. `header`: as the relay sent it, or its beginning.
 pub(crate) fn client(header: &[u8]) -> Client {
-    let fields = AuthenticatedMessage::parse(header).map(|parsed| parsed.headers).unwrap_or_default();
-    let mut hops = fields
-        .into_iter()
-        .filter(|(name, _)| name.trim_ascii().eq_ignore_ascii_case(b"received"))
-        .map(|(_, value)| Hop::parse(value));
+    let mut hops = fields(header).filter(|field| field.is("received")).map(|field| Hop::parse(field.value()));
     let Some(mut next) = hops.next() else { return Client::Internal(None) };
     for _ in 0..HOPS_MAX {
         let Some(hop) = next else { break };

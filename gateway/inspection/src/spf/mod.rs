@@ -213,14 +213,14 @@ impl<'a, R: Resolver> Check<'a, R> {
     /// A failed lookup means that there are none (5.5).
     async fn validated_names(&mut self) -> &[String] {
         if self.names.is_none() {
-            self.names = Some(confirmed_names(self.dns, self.client.address).await.unwrap_or_default());
+            self.names = Some(self.dns.confirmed_names(self.client.address).await.unwrap_or_default());
         }
         self.names.as_deref().unwrap_or_default()
     }
 }
 
 /// The names in the PTR records of an address that lead back to it.
-pub(crate) async fn confirmed_names(dns: &impl Resolver, address: IpAddr) -> Result<Vec<String>, Temporary> {
+pub(crate) async fn confirmed_names(dns: &(impl Resolver + ?Sized), address: IpAddr) -> Result<Vec<String>, Temporary> {
     let mut names = Vec::new();
     for record in dns.lookup(&reverse_name(address), Kind::Ptr).await?.into_iter().take(HOSTS_MAX) {
         if let Value::Pointer(name) = record

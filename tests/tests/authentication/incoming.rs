@@ -4,11 +4,16 @@ use std::net::Ipv4Addr;
 
 use anyhow::ensure;
 use securanet_tests::{
+    dialogue::Dialogue,
     real_ports::wait,
     server::{DOMAIN, address},
+    test_network::{Kind, Remote},
 };
 
-use crate::world::{OTHER, PERMITTED, RSA, World, in_network, results_in, verdicts};
+use crate::{
+    mailboxes::PATIENCE,
+    world::{OTHER, PERMITTED, RSA, World, in_network, results_in, verdicts},
+};
 
 /// Has no Message-ID, so that no copy counts as a duplicate.
 fn message(domain: &str) -> String {
@@ -161,6 +166,70 @@ fn rfc_8601_forged_results_are_replaced_also_behind_a_relay() {
         for (text, expected) in [(signed.clone(), "pass pass"), (signed + "More\r\n", "fail")] {
             world.send((local, "lmtp"), "s@strict.example", "ann", &text)?;
             ensure!(verdicts(&results_in(&world.newest("ann")?, "all.example")) == expected);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn checks_see_the_received_bytes_and_the_author_that_is_shown() {
+    in_network(|| {
+        let world = World::start("")?;
+        world.only_record()?;
+        let sign = |text: &str, how| world.sign(text, "strict.example", how);
+        let odd = "From: s@strict.example\r\nSubject: a \rb\0c\r\n\r\nd \re\0\r\r\n";
+        let signed = sign("From: s@strict.example\r\nSubject: a\r\n\r\nText?\r\n", RSA)?;
+        for (text, expected) in [
+            (sign(odd, RSA)?, "fail pass pass"),
+            (sign(odd, "rsa rsa-sha256 simple/simple")?, "fail pass pass"),
+            (signed.replace("Text?", "Text\0"), "fail fail fail"),
+            (format!("X: y\rSubject: Pay\r\n{signed}"), "fail policy fail"),
+            (format!("X: y\rFrom: boss@strict.example\r\rPay\r\n{signed}"), "fail policy fail"),
+            (format!("junk\r\nFrom: boss@soft.example\r\n{signed}"), "fail fail permerror"),
+            ("From: <s@strict.example.>\r\n\r\n".to_owned(), "fail none fail"),
+        ] {
+            world.send((OTHER, "smtp"), "s@strict.example", "ann", &text)?;
+            let found = results_in(&world.newest("ann")?, &format!("mail.{DOMAIN}"));
+            ensure!(verdicts(&found) == expected, "{found} for {text:?}");
+        }
+        for listener in ["smtp", "lmtp"] {
+            world.send((OTHER, listener), "s@strict.example", "ann", &format!("\t(verified)\r\n{signed}"))?;
+            let stored = world.newest("ann")?;
+            ensure!(stored.ends_with(&format!("\r\nX-Invalid-Line:\t(verified)\r\n{signed}")), "{stored}");
+            ensure!(stored.contains("dkim=pass"), "{stored}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn client_is_found_in_the_fields_of_postfix_and_exim() {
+    in_network(|| {
+        let world = World::start("")?;
+        world.only_record()?;
+        let plain = "From: s@strict.example\r\n\r\nText\r\n";
+        let relayed = |text: &str| {
+            world.send((OTHER, "lmtp"), "s@strict.example", "ann", text)?;
+            anyhow::Ok(verdicts(&results_in(&world.newest("ann")?, &format!("mail.{DOMAIN}"))))
+        };
+        for (kind, host) in [(Kind::Postfix, 25), (Kind::Exim, 26)] {
+            let at = Ipv4Addr::new(192, 0, 2, host);
+            let relay = Remote::start(kind, at, DOMAIN, None);
+            let clients = [(OTHER, "[192.0.2.2]"), (OTHER, "[192.0.2.1]"), (OTHER, "[10.0.0.1]"), (OTHER, "by")];
+            for (client, helo) in clients {
+                let mut smtp = Dialogue::connect_from(client, (at, 25).into(), PATIENCE)?;
+                smtp.reply()?;
+                smtp.expect(&format!("EHLO {helo}"), "250")?;
+                smtp.deliver("s@strict.example", &["ann"], plain)?;
+            }
+            wait("the relay has the messages", || Ok(relay.messages().len() == clients.len()))?;
+            for text in relay.messages() {
+                ensure!(relayed(&text.replace('\n', "\r\n"))? == "fail none fail", "{text}");
+            }
+        }
+        let user = "from pc (unknown [192.0.2.2]) by mx (Postfix) with ESMTPSA id 1";
+        for (field, expected) in [(user, ""), ("from somewhere by mx", "temperror none temperror")] {
+            ensure!(relayed(&format!("Received: {field}\r\n{plain}"))? == expected, "{field}");
         }
         Ok(())
     });

@@ -213,6 +213,16 @@ mod tests {
     }
 
     #[test]
+    fn report_address_is_internal_within_the_organisational_domain() {
+        let zone = Zone("v=DMARC1; p=none", Mutex::default());
+        for (host, expected) in
+            [("a.example", true), ("c.a.example", true), ("own.a.example", false), ("b.example", false)]
+        {
+            assert_eq!(is_same_organisation(&zone, "b.a.example", host).now_or_never(), Some(Ok(expected)), "{host}");
+        }
+    }
+
+    #[test]
     fn changed_record_is_parsed_again() {
         for (record, policy) in [("v=DMARC1; p=none", Disposition::None), ("v=DMARC1; p=reject", Disposition::Reject)] {
             let zone = Zone(record, Mutex::default());

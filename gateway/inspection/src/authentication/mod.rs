@@ -96,3 +96,43 @@ impl Verifier {
         Checked { entries, author, dmarc, sealer, has_list_id, is_too_large: false }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use securanet_dns::{Kind, Value};
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+    use crate::{Temporary, message::collected, resolver::Limited};
+
+    /// The name servers of `lame.example` never respond, and the others take a moment.
+    struct Zone;
+
+    impl Resolver for Zone {
+        async fn lookup(&self, name: &str, _: Kind) -> Result<Vec<Value>, Temporary> {
+            sleep(Duration::from_secs(if name.ends_with("lame.example") { 3600 } else { 1 })).await;
+            Ok(Vec::from_iter((name == "_dmarc.bank.example").then(|| Value::Text("v=DMARC1; p=reject".into()))))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_keys_of_an_arc_chain_do_not_hide_a_failure() {
+        let tags = "a=ed25519-sha256; h=from; bh=frcCV1k9oG9oKj3dpUqdJg1PxRT2RSN/XKdLCPjaYaY=; b=AAAA";
+        let set = |i| {
+            format!(
+                "ARC-Seal: i={i}; a=ed25519-sha256; cv=pass; d=lame.example; s=a{i}; b=AAAA\r\n\
+                 ARC-Message-Signature: i={i}; d=lame.example; s=a{i}; {tags}\r\nARC-Authentication-Results: i={i}; a\r\n"
+            )
+        };
+        let sets: String = (1..=20).map(set).collect();
+        let text = format!("{sets}DKIM-Signature: v=1; d=bank.example; s=z; {tags}\r\nFrom: a@bank.example\r\n\r\n");
+        let (message, dns) =
+            (collected(text.as_bytes(), 100), Limited::new(&Zone, Instant::now() + Duration::from_secs(13)));
+        let spf = async { Some(Entry::new(Method::Spf, Verdict::Fail)) };
+        let checked = Verifier::new().unwrap().check(&message, spf, (&dns, &dns)).await;
+        let verdicts: Vec<_> = checked.entries.iter().map(|entry| entry.verdict.name()).collect();
+        assert_eq!(verdicts, ["fail", "permerror", "fail", "fail"]);
+    }
+}

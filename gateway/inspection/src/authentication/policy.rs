@@ -91,7 +91,7 @@ impl Record {
             .map(|relation| ["none", "quarantine", "reject"][self.published(relation) as usize]);
         let [adkim, aspf] = [self.is_dkim_strict, self.is_spf_strict].map(|strict| if strict { 's' } else { 'r' });
         let escaped = |address: &Address| {
-            let escape = |c| if "%;,!".contains(c) { format!("%{:02X}", u32::from(c)) } else { c.to_string() };
+            let escape = |c: char| if "%;,!".contains(c) { format!("%{:02X}", u32::from(c)) } else { c.to_string() };
             format!("mailto:{}", address.to_string().chars().map(escape).collect::<String>())
         };
         let rua = addresses.iter().map(escaped).collect::<Vec<_>>().join(",");

@@ -87,3 +87,17 @@ impl RelaxedField {
         Self { name: name.to_ascii_lowercase(), value }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_tag_of_a_signature_does_not_hide_the_next_one() {
+        for bad in ["junk", "t=1.5", "x=never", "a-b=c", ""] {
+            let header = format!("DKIM-Signature: v=1; {bad}; d=a.example; s=s; h=from; bh=AAAA; b=AAAA\r\n\r\n");
+            let signers: Vec<_> = parse(header.as_bytes()).dkim_headers.into_iter().map(|one| one.header.d).collect();
+            assert_eq!(signers, ["a.example"], "{bad}");
+        }
+    }
+}

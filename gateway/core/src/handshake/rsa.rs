@@ -1,5 +1,8 @@
 //! Verification of RSA signatures with keys that the cryptographic library considers too small (RFC 8017 8.1.2, 8.2.2).
 //!
+//! Below 2,048 bits, aws-lc-rs verifies only PKCS #1 with SHA-256 or SHA-512, and TLS 1.3 needs PSS. The tests run this
+//! code on Wycheproof's vectors.
+//!
 //! It only uses public data, so its run time reveals nothing.
 
 use aws_lc_rs::digest::{self, Algorithm};
@@ -44,6 +47,9 @@ impl RsaKey {
 
     /// Whether a signature is valid.
     pub(super) fn verifies(&self, scheme: SignatureScheme, message: &[u8], signature: &[u8]) -> bool {
+        if signature.len() != self.bytes() {
+            return false;
+        }
         let signature = BigUint::from_bytes_be(signature);
         let Some((padding, hash)) = parameters(scheme).filter(|_| signature < self.modulus) else { return false };
         let encoded = signature.modpow(&self.exponent, &self.modulus);
@@ -119,6 +125,8 @@ fn mask(hash: &'static Algorithm, seed: &[u8], length: usize) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use wycheproof::{HashFunction, TestResult};
+
     use super::*;
     use crate::handshake::openssl;
 
@@ -152,11 +160,69 @@ mod tests {
                     for (_, other) in pkcs1.into_iter().chain(pss).filter(|(_, other)| *other != scheme) {
                         assert!(!verifies(other, MESSAGE, &signature), "{bits} {scheme:?} as {other:?}");
                     }
+                    assert!(!verifies(scheme, MESSAGE, &[&[0], &signature[..]].concat()), "{bits} {scheme:?} longer");
                     *signature.last_mut().unwrap() ^= 1;
                     assert!(!verifies(scheme, MESSAGE, &signature), "{bits} {scheme:?}");
                 }
             }
         }
+    }
+
+    /// The schemes with PKCS #1 and with PSS, and the length of the hash in bytes.
+    fn schemes_of(hash: HashFunction) -> Option<(SignatureScheme, SignatureScheme, usize)> {
+        use SignatureScheme as S;
+        match hash {
+            HashFunction::Sha2_256 => Some((S::RSA_PKCS1_SHA256, S::RSA_PSS_SHA256, 32)),
+            HashFunction::Sha2_384 => Some((S::RSA_PKCS1_SHA384, S::RSA_PSS_SHA384, 48)),
+            HashFunction::Sha2_512 => Some((S::RSA_PKCS1_SHA512, S::RSA_PSS_SHA512, 64)),
+            _ => None,
+        }
+    }
+
+    fn key_of(der: &[u8]) -> RsaKey {
+        RsaKey::of(&CertificateKey { info: &[], algorithm: RSA_ENCRYPTION, bytes: der }).unwrap()
+    }
+
+    /// Larger keys take the same steps, only longer.
+    const VECTOR_BITS_MAX: usize = 2048;
+
+    #[test]
+    fn wycheproof_pkcs1_vectors_get_their_results() {
+        use wycheproof::rsa_pkcs1_verify::{TestName, TestSet};
+        let mut count = 0;
+        for group in TestName::all().into_iter().flat_map(|name| TestSet::load(name).unwrap().test_groups) {
+            let Some((scheme, ..)) = schemes_of(group.hash).filter(|_| group.key_size <= VECTOR_BITS_MAX) else {
+                continue;
+            };
+            let key = key_of(&group.asn_key);
+            for test in group.tests.iter().filter(|test| test.result != TestResult::Acceptable) {
+                let is_valid = test.result == TestResult::Valid;
+                assert_eq!(key.verifies(scheme, &test.msg, &test.sig), is_valid, "{scheme:?} {}", test.tc_id);
+                count += 1;
+            }
+        }
+        assert!(count > 700, "only {count} vectors");
+    }
+
+    #[test]
+    fn wycheproof_pss_vectors_are_valid_only_with_the_parameters_of_tls() {
+        use wycheproof::rsa_pss_verify::{TestName, TestSet};
+        let mut count = 0;
+        for group in TestName::all().into_iter().flat_map(|name| TestSet::load(name).unwrap().test_groups) {
+            let Some((_, scheme, hash_bytes)) = schemes_of(group.hash).filter(|_| group.key_size <= VECTOR_BITS_MAX)
+            else {
+                continue;
+            };
+            let is_of_tls = group.mgf_hash == Some(group.hash) && group.salt_size == hash_bytes;
+            let key = key_of(&group.asn_key);
+            // Invalid vectors for other parameters may be valid for ours.
+            for test in group.tests.iter().filter(|test| is_of_tls || test.result == TestResult::Valid) {
+                let is_valid = is_of_tls && test.result == TestResult::Valid;
+                assert_eq!(key.verifies(scheme, &test.msg, &test.sig), is_valid, "{scheme:?} {}", test.tc_id);
+                count += usize::from(is_of_tls);
+            }
+        }
+        assert!(count > 200, "only {count} vectors");
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Bans of addresses and networks.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     clock,
     model::{
-        Freshness,
+        Freshness, UnixMillis,
         policy::{self, Scope, protection::ALLOWED_NETWORKS},
         protection::{BAN_SECONDS_MAX, Ban, Cursor, FEEDS, ProtectionAnswer, ProtectionCommand, ProtectionQuery},
         sending::Network,
@@ -38,9 +38,10 @@ pub(crate) struct BanView {
 pub(crate) struct NewBan {
     /// An address or a network.
     network: String,
-    /// Its length, such as `12h` or `30d`, at most a year; null: an hour, and four times as long for each further ban.
+    /// Its length, such as `12h` or `30d`, at most a year; null: an hour, and four times as long for each further ban,
+    /// but never shorter than the ban that is in force.
     duration: Option<String>,
-    /// The reason, at most 200 bytes.
+    /// The reason, at most 200 bytes; null: that of the ban that is in force.
     reason: Option<String>,
     /// The address from which the operator works, which must not be banned.
     caller: Option<String>,
@@ -49,7 +50,18 @@ pub(crate) struct NewBan {
 /// Lists the bans that are in force.
 #[utoipa::path(get, path = "/v1/bans", responses((status = 200, body = [BanView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Json<Vec<BanView>>, ApiError> {
-    let (mut cursor, mut bans) = (Cursor { counters: [u64::MAX; FEEDS], bans: 0 }, std::collections::BTreeMap::new());
+    let view = |Ban { network, since, until, times, reason, .. }| BanView {
+        network: network.to_string(),
+        since_unix_millis: since.get(),
+        until_unix_millis: until.get(),
+        times,
+        reason,
+    };
+    Ok(Json(in_force(&api).await?.into_values().map(view).collect()))
+}
+
+async fn in_force(api: &Api) -> Result<BTreeMap<Network, Ban>, ApiError> {
+    let (mut cursor, mut bans) = (Cursor { counters: [u64::MAX; FEEDS], bans: 0 }, BTreeMap::new());
     loop {
         let answer = api.client.query_protection(ProtectionQuery::Changes(cursor), Freshness::Now).await?;
         let ProtectionAnswer::Changes(changes) = answer else { return Err(ApiError::unexpected_reply(answer)) };
@@ -59,14 +71,8 @@ pub(crate) async fn list(State(api): State<Api>) -> Result<Json<Vec<BanView>>, A
             break;
         }
     }
-    let view = |Ban { network, since, until, times, reason, .. }| BanView {
-        network: network.to_string(),
-        since_unix_millis: since.get(),
-        until_unix_millis: until.get(),
-        times,
-        reason,
-    };
-    Ok(Json(bans.into_values().filter(|ban| ban.until > clock::now()).map(view).collect()))
+    bans.retain(|_, ban| ban.until > clock::now());
+    Ok(bans)
 }
 
 /// Bans a network on all gateways within five seconds. Open connections stay.
@@ -89,9 +95,19 @@ pub(crate) async fn add(State(api): State<Api>, input::Json(new): input::Json<Ne
         return Err(ApiError::unprocessable(format!("{network} cannot be banned: {why}")));
     }
     let seconds = new.duration.as_deref().map(seconds).transpose()?;
-    let reason = new.reason.unwrap_or_else(|| "banned by an administrator".to_owned());
+    let current = in_force(&api).await?.remove(&network);
+    let seconds = seconds.or_else(|| current.as_ref().and_then(|ban| seconds_to_keep(ban, clock::now())));
+    let reason =
+        new.reason.or(current.map(|ban| ban.reason)).unwrap_or_else(|| "banned by an administrator".to_owned());
     change(&api, ProtectionCommand::Ban(network, seconds, reason).into()).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The rest of a ban in force, if the default length of the next one would shorten it.
+fn seconds_to_keep(ban: &Ban, now: UnixMillis) -> Option<u32> {
+    let rest_millis = ban.until.millis_since(now);
+    let rest_seconds = u32::try_from(rest_millis.div_ceil(1000)).unwrap_or(BAN_SECONDS_MAX);
+    (rest_millis > Ban::default_millis(ban.times)).then_some(rest_seconds)
 }
 
 /// Ends a ban.

@@ -84,6 +84,15 @@ pub struct Ban {
     pub is_merged: bool,
 }
 
+impl Ban {
+    /// The length of a ban without a given one, after so many bans: an hour, then four times as long, up to 30 days.
+    #[must_use]
+    pub fn default_millis(times: u32) -> u64 {
+        const HOUR_MILLIS: u64 = 3_600_000;
+        (HOUR_MILLIS << (2 * times.min(5))).min(720 * HOUR_MILLIS)
+    }
+}
+
 /// What a gateway has counted since its last batch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Batch {

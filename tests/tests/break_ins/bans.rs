@@ -33,6 +33,25 @@ fn ban_covers_each_spelling_of_an_address_and_dangerous_ones_are_refused() -> an
 }
 
 #[test]
+fn repeated_ban_keeps_its_end_and_reason_unless_they_are_given() -> anyhow::Result<()> {
+    let server = Server::start_with(options(""), &[])?;
+    let add = |words: &str| {
+        server.command(&format!("ban add 198.18.0.1{words}"))?;
+        let bans: Value = serde_json::from_str(&server.api()?.request("GET", "/v1/bans", None)?.1)?;
+        anyhow::Ok((bans[0]["until_unix_millis"].as_u64().unwrap(), bans[0]["reason"].as_str().unwrap().to_owned()))
+    };
+    let (first, _) = add(" --for 90d --reason scanner")?;
+    for (words, expected) in [("", "scanner"), (" --reason botnet", "botnet")] {
+        let (until, reason) = add(words)?;
+        ensure!(until >= first && reason == expected, "{words:?}: {until} after {first}, {reason}");
+    }
+    let (shorter, reason) = add(" --for 1h")?;
+    ensure!(shorter < first && reason == "botnet");
+    ensure!(add("")?.0 > shorter + 3_600_000, "a further ban is longer");
+    Ok(())
+}
+
+#[test]
 fn without_a_majority_bans_stay_and_counts_are_shared_later() -> anyhow::Result<()> {
     let mut a = Server::member("a", options(""))?;
     a.command("create-cluster")?;

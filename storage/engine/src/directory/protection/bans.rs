@@ -17,7 +17,7 @@ use crate::{
 };
 
 const HOUR_MILLIS: u64 = 3_600_000;
-/// The longest automatic ban, and the time after which a network starts again with the shortest.
+/// The time after which a network starts again with the shortest.
 const MONTH_MILLIS: u64 = 720 * HOUR_MILLIS;
 /// The prefix lengths to which a ban is widened when there are too many.
 const MERGED: [(u8, u8); 2] = [(24, 48), (16, 32)];
@@ -41,7 +41,7 @@ pub(super) fn add(
     let times = before.as_ref().filter(|ban| clock.millis_since(ban.until) < MONTH_MILLIS).map_or(0, |ban| ban.times);
     let millis = match seconds {
         Some(seconds) => u64::from(seconds.min(BAN_SECONDS_MAX)) * 1000,
-        None => (HOUR_MILLIS << (2 * times.min(5))).min(MONTH_MILLIS),
+        None => Ban::default_millis(times),
     };
     counters::reset(tx, clock, Counter::FailuresFrom(network))?;
     let (network, until) = merged.unwrap_or((network, clock));

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use securanet_model::{
     AccountId, Command,
+    level::Level,
     protection::{BANS_MAX, Batch, Counter},
     sending::Network,
 };

@@ -264,6 +264,7 @@ pub(crate) async fn password(api: &AdminApi, action: Password) -> Done {
             let new = json!({ "password": null });
             api.json(Method::PUT, &format!("{}/password", account_path(&address)), Some(new)).await?;
             say!("password of {address} removed");
+            say!("its app passwords remain: see `securanet password app-list {address}` and `app-remove`");
         }
         Password::AppAdd { address, label, protocol, expires_in_days } => {
             let path = format!("{}/app-passwords", account_path(&address));

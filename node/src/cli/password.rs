@@ -10,7 +10,7 @@ pub(crate) enum Password {
         /// Address of the account.
         address: String,
     },
-    /// Remove the password of an account, so that it cannot be used to log in.
+    /// Remove the password of an account, so that it cannot be used to log in. Its app passwords remain.
     Remove {
         /// Address of the account.
         address: String,

@@ -77,6 +77,7 @@ pub(crate) async fn secure(api: &AdminApi, address: &str) -> anyhow::Result<()> 
             &rows,
         );
         say!("send one: securanet queue release ID; delete the rest: securanet queue cancel --sender {address}");
+        say!("forwarded messages have other senders; delete one: securanet queue cancel ID");
     }
     Ok(())
 }

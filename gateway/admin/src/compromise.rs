@@ -30,7 +30,7 @@ pub(crate) struct Secured {
     awaits_source_password: bool,
     /// Number of held messages.
     held: u64,
-    /// The newest hundred of them.
+    /// A hundred of them, submitted or forwarded.
     held_messages: Vec<HeldMessage>,
     /// Targets of its forwarding.
     forwarding: Vec<String>,
@@ -128,11 +128,11 @@ pub(crate) async fn problems(client: &StoreClient) -> Vec<String> {
 
 async fn held(api: &Api, account: &Account) -> Result<(u64, Vec<HeldMessage>), ApiError> {
     let (mut count, mut listed) = (0, Vec::new());
-    measures::visit_mail(&api.client, account, |item| {
+    measures::visit_all_mail(&api.client, account, |shard, item| {
         let held: Vec<_> = item.recipients.iter().filter(|to| to.state == RecipientState::Held).collect();
         count += u64::from(!held.is_empty());
         listed.extend(held.first().filter(|_| listed.len() < LISTED_MAX).map(|first| HeldMessage {
-            id: format!("{}-{}", account.group.get(), item.item),
+            id: format!("{}-{}", shard.get(), item.item),
             sender: item.sender.to_string(),
             queued_unix_millis: item.queued.get(),
             to: first.recipient.address.to_string(),

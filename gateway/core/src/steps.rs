@@ -149,6 +149,10 @@ impl StoreClient {
             quota: None,
         })
         .await?;
+        if self.restrictions(account).await?.suspicion.is_some() {
+            // A later account with this address must be able to forward mail.
+            crate::protection::measures::hold_new_mail(self, account, false).await?;
+        }
         match self.remove_account(AccountLocation::of(account)).await? {
             AccountReply::Refused(refusal) if refusal != AccountRefusal::NoAccount => {
                 return Ok(AccountReply::Refused(refusal));

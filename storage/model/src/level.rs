@@ -78,6 +78,7 @@ impl Command {
             Self::Screening(_)
             | Self::Directory(DirectoryCommand::Protection(_))
             | Self::Outbound(OutboundCommand::AcceptWithFields(..) | OutboundCommand::HoldSender(..)) => Level::SIXTH,
+            Self::Outbound(OutboundCommand::HoldForwarding(..)) => Level::SEVENTH,
             Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
             Self::Outbound(OutboundCommand::Accept(acceptance))
             | Self::Outbound(OutboundCommand::Report { message: Some(acceptance), .. })

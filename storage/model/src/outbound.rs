@@ -381,6 +381,8 @@ pub enum OutboundCommand {
     AcceptWithFields(Box<Acceptance>, String),
     /// Sets whether messages that an account submits from now on are queued as held.
     HoldSender(AccountId, bool),
+    /// Sets whether messages that an account with this main address forwards from now on are queued as held.
+    HoldForwarding(AccountId, Address, bool),
 }
 
 /// An operator's action on recipients.

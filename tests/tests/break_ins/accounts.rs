@@ -97,6 +97,45 @@ fn suspected_account_is_held_until_it_is_released_or_secured() -> anyhow::Result
 }
 
 #[test]
+fn hold_covers_forwarded_mail_and_ends_with_its_account() -> anyhow::Result<()> {
+    let remote = MockSmtpServer::start(|_| Behaviour::Accept);
+    let server = Server::start_with(options(&remote.route()), &["ann", "bob", "cid", "dan"])?;
+    let forward = |local: &str| server.command(&format!("forward set {} --to {local}@mock.example", address(local)));
+    let receive = |local: &str, id: &str| {
+        let message = format!("Message-ID: <{id}@remote.example>\r\n\r\nsecret\r\n");
+        let reply = Dialogue::smtp(server.address("smtp"), "EHLO")?.deliver("s@remote.example", &[local], &message)?;
+        ensure!(reply.starts_with("250"), "{reply}");
+        Ok(())
+    };
+    let is_sent = |id: &str| remote.received().iter().any(|message| message.text.contains(id));
+    server.command("policy set protection.networks_per_hour 3")?;
+    ["ann", "bob", "cid", "dan"].into_iter().try_for_each(|local| forward(local).map(drop))?;
+    let suspects = ["ann", "bob", "cid"];
+    for (local, number) in suspects.into_iter().flat_map(|local| (0..4).map(move |number| (local, number))) {
+        login(&server, &format!("198.18.{number}.1"), local, PASSWORD);
+    }
+    wait("three are suspected", || Ok(server.log().matches("account seems compromised").count() == 3))?;
+    receive("ann", "held-ann")?;
+    receive("bob", "held-bob")?;
+    receive("dan", "other")?;
+    wait("other mail is forwarded", || Ok(is_sent("other@")))?;
+    ensure!(!is_sent("held-"));
+    let found = server.command(&format!("account secure {}", address("bob")))?;
+    ensure!(found.matches("bob@mock.example").count() >= 2 && !found.contains("held messages: 0"), "{found}");
+    server.command(&format!("account release {}", address("ann")))?;
+    wait("released mail is forwarded", || Ok(is_sent("held-ann")))?;
+
+    server.command(&format!("account remove {} --yes", address("cid")))?;
+    server.add_account("cid")?;
+    forward("cid")?;
+    receive("ann", "later-ann")?;
+    receive("cid", "later-cid")?;
+    wait("new mail is forwarded", || Ok(is_sent("later-ann") && is_sent("later-cid")))?;
+    ensure!(!is_sent("held-bob"));
+    Ok(())
+}
+
+#[test]
 fn unknown_recipients_can_block_an_account() -> anyhow::Result<()> {
     let server = Server::start_with(options(""), &["ann"])?;
     server.command("policy set protection.unknown_recipients_per_hour 2")?;
@@ -127,6 +166,8 @@ fn app_password_has_protocols_an_expiry_and_a_last_use() -> anyhow::Result<()> {
     server.command("policy set protection.require_app_password true")?;
     wait("the main password is refused", || Ok(result(PASSWORD) == Login::Wrong))?;
     ensure!(result(&phone) == Login::Accepted && Dialogue::pop3(server.address("pop3"), "ann").is_err());
+    ensure!(server.command(&format!("password remove {}", address("ann")))?.contains("app passwords remain"));
+    ensure!(result(&phone) == Login::Accepted);
     clock.set(86_500)?;
     ensure!(result(&phone) == Login::Wrong);
     Ok(())

@@ -1,8 +1,11 @@
 //! Holds and releases the outbound mail of an account that seems to be compromised.
+//!
+//! What it submits is queued in its shard. What it forwards may be queued in any shard.
 
 use securanet_model::{
-    Answer, Command, Freshness, Query, Reply, StoreError, UnixMillis,
-    directory::Account,
+    Answer, Command, Freshness, GroupId, Query, Reply, StoreError, UnixMillis,
+    directory::{Account, DirectoryAnswer, DirectoryQuery},
+    level::Level,
     outbound::{
         Action, Filter, ItemView, Origin, OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply, RecipientId,
     },
@@ -32,8 +35,12 @@ pub(super) async fn take(
     }
     let (name, effect) = match measure {
         Measure::Notify => ("notify", "Its mail is still sent."),
-        Measure::Hold => ("hold", "Its mail to other domains is held. It can still read and receive mail."),
-        Measure::Block => ("block", "Its mail to other domains is held, and its logins are refused."),
+        Measure::Hold => {
+            ("hold", "Its mail to other domains, also forwarded mail, is held. It can still read and receive mail.")
+        }
+        Measure::Block => {
+            ("block", "Its mail to other domains, also forwarded mail, is held, and its logins are refused.")
+        }
     };
     let notice = Notice {
         id: format!("suspicion {} {cleared} {}", account.id, clock::now().seconds() / 86_400),
@@ -53,13 +60,20 @@ pub(super) async fn take(
     Ok(())
 }
 
-/// Sets whether the mail that an account submits from now on is held.
+/// Sets whether the mail that an account submits or forwards from now on is held.
 ///
 /// # Errors
 /// [`StoreError`].
 pub async fn hold_new_mail(client: &StoreClient, account: &Account, is_held: bool) -> Result<(), StoreError> {
     let command = Command::Outbound(OutboundCommand::HoldSender(account.id, is_held));
-    client.execute(account.group, vec![command]).await.map(drop)
+    client.execute(account.group, vec![command]).await?;
+    let command = Command::Outbound(OutboundCommand::HoldForwarding(account.id, account.address.clone(), is_held));
+    for shard in shards(client, account).await? {
+        if client.store().level(shard) >= Level::SEVENTH {
+            client.execute(shard, vec![command.clone()]).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Applies an action to all queued mail of an account; returns the number of changed recipients.
@@ -67,20 +81,9 @@ pub async fn hold_new_mail(client: &StoreClient, account: &Account, is_held: boo
 /// # Errors
 /// [`StoreError`].
 pub async fn operate(client: &StoreClient, account: &Account, action: &Action) -> Result<usize, StoreError> {
-    let mut places = Vec::new();
-    visit_mail(client, account, |item| {
-        places.extend(item.recipients.iter().map(|to| RecipientId { item: item.item, position: to.position }));
-    })
-    .await?;
     let mut changed = 0;
-    for places in places.chunks(OPERATE_MAX) {
-        let operate = OutboundCommand::Operate { places: places.to_vec(), action: action.clone() };
-        match client.execute(account.group, vec![Command::Outbound(operate)]).await?.replies.pop() {
-            Some(Reply::Outbound(OutboundReply::Operated(done))) => {
-                changed += done.iter().filter(|done| **done).count()
-            }
-            other => return Err(unexpected(other)),
-        }
+    for shard in shards(client, account).await? {
+        changed += operate_in(client, shard, account, action).await?;
     }
     Ok(changed)
 }
@@ -94,14 +97,77 @@ pub async fn visit_mail(
     account: &Account,
     mut each: impl FnMut(ItemView),
 ) -> Result<(), StoreError> {
+    let submitted = |item: ItemView| {
+        if item.origin == Origin::Account(account.id) {
+            each(item);
+        }
+    };
+    visit_shard(client, account.group, account, submitted).await
+}
+
+/// Calls `each` with the unfinished messages that an account has submitted or forwarded, and their shards. Those of its
+/// own shard are first, and in each shard the newest.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn visit_all_mail(
+    client: &StoreClient,
+    account: &Account,
+    mut each: impl FnMut(GroupId, ItemView),
+) -> Result<(), StoreError> {
+    for shard in shards(client, account).await? {
+        visit_shard(client, shard, account, |item| each(shard, item)).await?;
+    }
+    Ok(())
+}
+
+/// All shards, that of the account first.
+async fn shards(client: &StoreClient, account: &Account) -> Result<Vec<GroupId>, StoreError> {
+    let answer = client.look_up(DirectoryQuery::Cluster).await?;
+    let DirectoryAnswer::Cluster(Some(cluster)) = answer else { return Err(unexpected(answer)) };
+    let others = (1..=cluster.shards).map(GroupId::new).filter(|shard| *shard != account.group);
+    Ok([account.group].into_iter().chain(others).collect())
+}
+
+async fn operate_in(
+    client: &StoreClient,
+    shard: GroupId,
+    account: &Account,
+    action: &Action,
+) -> Result<usize, StoreError> {
+    let mut places = Vec::new();
+    visit_shard(client, shard, account, |item| {
+        places.extend(item.recipients.iter().map(|to| RecipientId { item: item.item, position: to.position }));
+    })
+    .await?;
+    let mut changed = 0;
+    for places in places.chunks(OPERATE_MAX) {
+        let operate = OutboundCommand::Operate { places: places.to_vec(), action: action.clone() };
+        match client.execute(shard, vec![Command::Outbound(operate)]).await?.replies.pop() {
+            Some(Reply::Outbound(OutboundReply::Operated(done))) => {
+                changed += done.iter().filter(|done| **done).count()
+            }
+            other => return Err(unexpected(other)),
+        }
+    }
+    Ok(changed)
+}
+
+async fn visit_shard(
+    client: &StoreClient,
+    shard: GroupId,
+    account: &Account,
+    mut each: impl FnMut(ItemView),
+) -> Result<(), StoreError> {
+    let origins = [Origin::Account(account.id), Origin::Forward(account.address.clone())];
     let mut before = None;
     loop {
         let query = Query::Outbound(OutboundQuery::Items { filter: Filter::default(), before, rows_max: 1000 });
-        let (items, next) = match client.store().query(account.group, query, Freshness::Now).await?.answer {
+        let (items, next) = match client.store().query(shard, query, Freshness::Now).await?.answer {
             Answer::Outbound(OutboundAnswer::Items(items, next)) => (items, next),
             other => return Err(unexpected(other)),
         };
-        items.into_iter().filter(|item| item.origin == Origin::Account(account.id)).for_each(&mut each);
+        items.into_iter().filter(|item| origins.contains(&item.origin)).for_each(&mut each);
         before = next;
         if before.is_none() {
             return Ok(());

@@ -13,7 +13,7 @@ use securanet_model::{
 use super::{
     change::Change,
     ends::wants_delay,
-    inconsistent,
+    inconsistent, operate,
     rows::{Class, Item, ItemState, Recipient},
     schedule,
 };
@@ -100,10 +100,7 @@ fn add_item(change: &mut Change<'_, '_>, outbound: &Outbound) -> Result<u64, Eng
     let open = u32::try_from(outbound.recipients.len()).map_err(|_| inconsistent("an item has too many recipients"))?;
     store_item(change, number, outbound, open);
     let class = classify(change, outbound)?;
-    let is_held = match outbound.origin {
-        Origin::Account(account) => change.tx.contains(&change.tx.key(Table::HeldSender).u64(account.get()))?,
-        _ => false,
-    };
+    let is_held = operate::is_held(change.tx, &outbound.origin)?;
     for (position, to) in (0..open).zip(&outbound.recipients) {
         add_recipient(change, RecipientId { item: number, position }, to, (outbound, class, is_held))?;
     }

@@ -133,6 +133,9 @@ pub(crate) fn apply(
         OutboundCommand::Forget => forget::forget(tx, clock),
         OutboundCommand::AcceptWithFields(acceptance, fields) => enter::accept_with(tx, clock, acceptance, fields),
         OutboundCommand::HoldSender(account, is_held) => Ok(operate::hold_sender(tx, *account, *is_held)),
+        OutboundCommand::HoldForwarding(account, address, is_held) => {
+            operate::hold_forwarding(tx, *account, address, *is_held)
+        }
     }
 }
 

@@ -4,8 +4,8 @@
 //! only a successful outcome still counts.
 
 use securanet_model::{
-    AccountId, UnixMillis,
-    outbound::{Action, OutboundReply, RecipientId, State},
+    AccountId, Address, UnixMillis,
+    outbound::{Action, Origin, OutboundReply, RecipientId, State},
 };
 
 use super::{
@@ -15,7 +15,11 @@ use super::{
     enter::is_destination,
     rows::{Recipient, less},
 };
-use crate::{EngineError, keys::Table, tx::Tx};
+use crate::{
+    EngineError,
+    keys::{Key, Table},
+    tx::Tx,
+};
 
 pub(super) fn operate(
     tx: &mut Tx<'_>,
@@ -42,6 +46,44 @@ pub(super) fn hold_sender(tx: &mut Tx<'_>, account: AccountId, is_held: bool) ->
         tx.delete(key)
     }
     OutboundReply::Done { more: false }
+}
+
+/// Sets whether new messages that an account forwards are queued as held. Their origin is its address, which may have
+/// changed since an earlier hold.
+pub(super) fn hold_forwarding(
+    tx: &mut Tx<'_>,
+    account: AccountId,
+    address: &Address,
+    is_held: bool,
+) -> Result<OutboundReply, EngineError> {
+    let of_account = tx.key(Table::HeldSender).u64(account.get()).u8(1);
+    if let Some(former) = tx.get_record::<Address>(&of_account)?
+        && tx.get_record(&forwarder_key(tx, &former))? == Some(account)
+    {
+        tx.delete(forwarder_key(tx, &former));
+    }
+    if is_held {
+        tx.put_record(of_account, address);
+        tx.put_record(forwarder_key(tx, address), &account);
+    } else {
+        tx.delete(of_account);
+        tx.delete(forwarder_key(tx, address));
+    }
+    Ok(OutboundReply::Done { more: false })
+}
+
+/// Whether a new message of this origin is queued as held.
+pub(super) fn is_held(tx: &Tx<'_>, origin: &Origin) -> Result<bool, EngineError> {
+    match origin {
+        Origin::Account(account) => tx.contains(&tx.key(Table::HeldSender).u64(account.get())),
+        Origin::Forward(by) => tx.contains(&forwarder_key(tx, by)),
+        Origin::Report | Origin::Relay(_) | Origin::Local | Origin::TlsReport | Origin::Elsewhere => Ok(false),
+    }
+}
+
+/// No account has the id 0.
+fn forwarder_key(tx: &Tx<'_>, address: &Address) -> Key {
+    tx.key(Table::HeldSender).u64(0).address(address)
 }
 
 /// Applies the action. Returns whether the state allowed it.

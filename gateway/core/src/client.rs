@@ -1,6 +1,8 @@
 //! Typed client for a [`Store`]: selects the group, creates the request ID and the deadline, retries, and checks the
 //! type of the reply.
 
+mod changes;
+
 use std::{sync::Arc, time::Duration};
 
 use securanet_model::{

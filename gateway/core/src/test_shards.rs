@@ -1,18 +1,22 @@
 //! A store for unit tests: the real engine on memory, without Raft and without content.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
 
 use proptest::test_runner::{Config, RngSeed};
 use securanet_engine::Space;
 use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
 use securanet_model::{
-    AccountId, Answer, Command, DomainId, EmailId, Epoch, Execute, Freshness, GroupId, KeyedHash, Query, Reply,
-    StoreError, TenantId, UnixMillis,
+    AccountId, Address, Answer, Command, DomainId, DomainName, EmailId, Epoch, Execute, Freshness, GroupId, KeyedHash,
+    Query, Reply, StoreError, TenantId, UnixMillis,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, PageQuery},
     content::{Ingested, NewMessage, Sealed},
-    directory::Quota,
+    directory::{Account, DirectoryCommand, DirectoryQuery, DirectoryReply, Quota},
     level::{Level, Levels},
     request::{Proposal, Topic},
+    source::SourceQuery,
 };
 use tokio::sync::watch;
 
@@ -33,11 +37,41 @@ pub(crate) struct Shards {
     pub(crate) pages: AtomicU64,
     /// Number of all queries.
     pub(crate) queries: AtomicU64,
+    /// Number of queries that need the leader's read index.
+    pub(crate) read_indexes: AtomicU64,
+    /// Number of queries for pages of all accounts and lists.
+    pub(crate) scans: AtomicU64,
+    /// The level of all groups, if it is not the newest.
+    level: Option<Level>,
     /// Whether commits fail.
     pub(crate) lacks_majority: AtomicBool,
 }
 
 impl Shards {
+    /// With a directory of this level that has the domain example.org and so many accounts.
+    pub(crate) fn with_directory(level: Level, accounts: usize) -> (Arc<Self>, Vec<Account>) {
+        use DirectoryCommand as C;
+        let shards = Self { level: Some(level), ..Self::default() };
+        let first = [
+            C::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 2 },
+            C::CreateDomain { tenant: TenantId::new(1), name: DomainName::parse("example.org").unwrap() },
+        ];
+        let create = |number| C::CreateAccount {
+            address: Address::parse(&format!("user{number}@example.org")).unwrap(),
+            display_name: String::new(),
+            password: None,
+            quota: Quota::default(),
+        };
+        shards.apply(GroupId::DIRECTORY, vec![Command::RaiseLevel(level)]);
+        shards.apply(GroupId::DIRECTORY, first.map(Command::Directory).into());
+        let replies = shards.apply(GroupId::DIRECTORY, (0..accounts).map(create).map(Command::Directory).collect());
+        let account = |reply| match reply {
+            Reply::Directory(DirectoryReply::Account(account)) => account,
+            other => panic!("{other:?}"),
+        };
+        (Arc::new(shards), replies.into_iter().map(account).collect())
+    }
+
     pub(crate) fn apply(&self, group: GroupId, commands: Vec<Command>) -> Vec<Reply> {
         let proposal = Proposal { stamp: clock::now(), requests: vec![client::request(group, commands)] };
         let mut applied = securanet_engine::apply(&self.state, Space { group, generation: 0 }, &proposal).unwrap();
@@ -67,9 +101,13 @@ impl Store for Shards {
         })
     }
 
-    fn query(&self, group: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
+    fn query(&self, group: GroupId, query: Query, as_of: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
         Box::pin(async move {
             self.queries.fetch_add(1, Ordering::Relaxed);
+            self.read_indexes.fetch_add(u64::from(as_of == Freshness::Now), Ordering::Relaxed);
+            if matches!(query, Query::Directory(DirectoryQuery::Source(SourceQuery::Local(_)))) {
+                self.scans.fetch_add(1, Ordering::Relaxed);
+            }
             if matches!(query, Query::Account(_, AccountQuery::Page(PageQuery::States { .. }))) {
                 self.pages.fetch_add(1, Ordering::Relaxed);
             }
@@ -98,8 +136,8 @@ impl Store for Shards {
         Box::pin(async { Err(StoreError::NotFound) })
     }
 
-    fn levels(&self) -> std::sync::Arc<Levels> {
-        Levels::new(vec![Level::NEWEST; 3], Vec::new()).into()
+    fn levels(&self) -> Arc<Levels> {
+        Levels::new(vec![self.level.unwrap_or(Level::NEWEST); 3], Vec::new()).into()
     }
 
     fn accepting(&self) -> Result<(), StoreError> {

@@ -88,4 +88,5 @@ pub mod adr {
         adr_0035_gateways_share_counters_through_the_directory,
         "adr/0035-gateways-share-counters-through-the-directory.md"
     );
+    page!(adr_0036_the_directory_lists_its_changes, "adr/0036-the-directory-lists-its-changes.md");
 }

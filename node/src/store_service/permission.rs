@@ -148,6 +148,7 @@ const fn senders_of_directory_query(query: &DirectoryQuery) -> Senders<'_> {
         | Q::Nodes
         | Q::Source(_)
         | Q::Protection(_)
+        | Q::Changes(_)
         | Q::Lifecycle => Senders::Nodes,
         Q::JoinTokens | Q::EnrolmentSecrets => Senders::Stores,
         Q::Authority => Senders::NoNode,

@@ -106,6 +106,8 @@ pub enum Table {
     Source = 0x2d,
     /// `account u64`: the restrictions of an account.
     Restrictions = 0x2e,
+    /// No field: the numbers of the stored changes. `number u64`: what a change concerns.
+    Changes = 0x2f,
 
     // ---- Queue and fan-in: queue/, fanin.rs.
     /// No field: the next item's number and the depths.
@@ -122,7 +124,8 @@ pub enum Table {
     QueueHeld = 0x35,
     /// `item u64`: additional header fields of an open item of the outbound queue.
     OutboundFields = 0x36,
-    /// `account u64`: empty; outbound mail of the account is queued as held.
+    /// `account u64`: empty; outbound mail of the account is queued as held. `account u64 | 1`: the address
+    /// whose forwarded mail is held. `0 u64 | address`: the account of such an address.
     HeldSender = 0x37,
     /// `queue group u32`: the sequences below which keys of that queue are settled and deleted here.
     FanInSource = 0x38,

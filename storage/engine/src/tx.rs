@@ -19,7 +19,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     EngineError,
-    keys::{Fields, Key, Space, Table},
+    keys::{Fields, Key, SPACE_BYTES, Space, Table},
 };
 
 /// Typed read access to a group's state.
@@ -207,6 +207,31 @@ impl<'a> Tx<'a> {
     pub(crate) fn savepoint(&mut self) -> Savepoint {
         self.savepoints_open += 1;
         Savepoint { journal_length: self.journal.len() }
+    }
+
+    /// The keys of these tables whose values differ from those at an open savepoint, in order. It does not see
+    /// [`Self::delete_range`].
+    pub(crate) fn changed_since(&self, savepoint: &Savepoint, tables: &[Table]) -> Result<Vec<Vec<u8>>, EngineError> {
+        let mut first_entries = BTreeMap::new();
+        for undo in &self.journal[savepoint.journal_length..] {
+            if let Undo::Key(key, entry) = undo
+                && tables.iter().any(|table| key.get(SPACE_BYTES) == Some(&(*table as u8)))
+            {
+                first_entries.entry(key).or_insert(entry);
+            }
+        }
+        let mut changed = Vec::new();
+        for (key, entry) in first_entries {
+            let before = match entry {
+                Some(own) => own.clone(),
+                None if self.is_cleared(key) => None,
+                None => self.base.get(key)?,
+            };
+            if before != self.get(key)? {
+                changed.push(key.clone());
+            }
+        }
+        Ok(changed)
     }
 
     /// Closes a savepoint and keeps the changes since.

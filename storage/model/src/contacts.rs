@@ -252,3 +252,10 @@ pub struct LocalEntry {
 pub fn account_card_name(account: AccountId) -> String {
     format!("account-{account}.vcf")
 }
+
+/// The account of such a name.
+#[must_use]
+pub fn account_of_card(name: &str) -> Option<AccountId> {
+    let account = AccountId::new(name.strip_prefix("account-")?.strip_suffix(".vcf")?.parse().ok()?);
+    (account_card_name(account) == name).then_some(account)
+}

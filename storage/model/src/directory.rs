@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AccountId, Address, AppPasswordId, DomainId, DomainName, Epoch, GroupId, TenantId, UnixMillis,
+    changes::{ChangesAnswer, ChangesQuery},
     dkim::{DkimAlgorithm, DkimKey, DkimState, PrivateKey, Selector},
     lifecycle::{EnrolmentSecret, Lifecycle, LifecycleCommand},
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
@@ -584,6 +585,8 @@ pub enum DirectoryQuery {
     Source(SourceQuery),
     /// Counters, bans, restrictions of accounts and DMARC reports.
     Protection(ProtectionQuery),
+    /// What has changed.
+    Changes(ChangesQuery),
 }
 
 /// A local account that an address resolves to.
@@ -738,4 +741,6 @@ pub enum DirectoryAnswer {
     Source(SourceAnswer),
     /// To `Protection`.
     Protection(Box<ProtectionAnswer>),
+    /// To `Changes`.
+    Changes(ChangesAnswer),
 }

@@ -9,6 +9,7 @@
 
 pub mod account;
 pub mod address;
+pub mod changes;
 pub mod contacts;
 pub mod content;
 pub mod delivery;

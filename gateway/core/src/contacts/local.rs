@@ -1,13 +1,22 @@
 //! Keeps the cards of this server's own accounts and lists in the company address list.
 //!
 //! The store that leads the directory group does it after each change of the directory, so nothing crosses the WAN
-//! but the changed cards. A run writes only differences, so two of them during a change of leader do no harm.
+//! but the changed cards. It reads the accounts and lists that the directory's table of changes names; all of them
+//! only if that table cannot say, or after [`COMPARE_ALL_AFTER`].
 
-use std::{collections::HashSet, time::Duration};
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use securanet_model::{
-    Freshness, StoreError,
+    Address, Freshness, GroupId, StoreError,
+    changes::{CardOwner, Changed, Cursor, OwnedEntry},
     contacts::{BookCommand, Condition, DETAILS_BOOK, LocalEntry, account_card_name},
+    level::Level,
     request::Topic,
     source::{SourceAnswer, SourceQuery},
 };
@@ -23,6 +32,15 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// After a run the task also pauses this many times as long as the run took, up to [`PAUSE_MAX`].
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// A run this long after the last complete one compares all cards again: a former leader may have written an old card.
+const COMPARE_ALL_AFTER: Duration = Duration::from_secs(3600);
+
+/// How far the cards are current.
+#[derive(Clone, Copy)]
+struct Progress {
+    cursor: Cursor,
+    compared_all: Instant,
+}
 
 /// All accounts and lists that no source manages.
 ///
@@ -62,21 +80,30 @@ pub fn contact_of(entry: &LocalEntry) -> Option<Contact> {
 fn card_of(entry: &LocalEntry) -> Option<CompanyCard> {
     let mut contact = contact_of(entry)?;
     contact.remove(Field::LegacyName);
-    let name = entry.account.map_or_else(|| card_name("list-", &entry.address.canonical()), account_card_name);
+    let name = entry.account.map_or_else(|| list_card_name(&entry.address), account_card_name);
     Some(CompanyCard::new(&name, &contact, Some(entry.address.domain().clone())))
+}
+
+fn list_card_name(list: &Address) -> String {
+    card_name("list-", &list.canonical())
 }
 
 /// Runs after each change of the directory while `is_leader` holds; never returns.
 pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
     let (changes, mut done) = (books.store.store().watch(Topic::Directory), None);
+    let mut progress = None;
     loop {
         sleep(PAUSE).await;
         let (seen, began) = (Some(*changes.borrow()), Instant::now());
         if !is_leader() || books.check_level(BookOwner::Company).is_err() {
             done = None;
+            progress = None;
         } else if done != seen {
-            match run(books).await {
-                Ok(()) => done = seen,
+            match run(books, progress).await {
+                Ok(reached) => {
+                    done = seen;
+                    progress = reached;
+                }
                 Err(error) => tracing::debug!(%error, "company address list not updated, retrying"),
             }
             sleep((began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
@@ -84,18 +111,68 @@ pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
     }
 }
 
-async fn run(books: &AddressBooks) -> Result<(), BookError> {
-    let entries = entries(&books.store).await?;
+/// Brings the cards up to date. Without a result, the next run compares all cards.
+async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<Progress>, BookError> {
+    if books.store.store().level(GroupId::DIRECTORY) < Level::SEVENTH {
+        return update_all(books).await.map(|_| None);
+    }
+    let mut progress = progress.filter(|progress| progress.compared_all.elapsed() < COMPARE_ALL_AFTER);
+    loop {
+        let Changed { rows, cursor, has_more } =
+            books.store.changed_entries(progress.map(|known| known.cursor)).await?;
+        let Some((changed, known)) = rows.zip(progress) else {
+            let is_complete = update_all(books).await?;
+            return Ok(is_complete.then(|| Progress { cursor, compared_all: Instant::now() }));
+        };
+        progress = update_changed(books, changed).await?.then_some(Progress { cursor, ..known });
+        if !has_more {
+            return Ok(progress);
+        }
+    }
+}
+
+/// Returns whether all cards were stored.
+async fn update_all(books: &AddressBooks) -> Result<bool, BookError> {
+    let cards = entries(&books.store).await?.iter().filter_map(card_of).collect();
+    let is_complete = replace(books, |name| name.starts_with("account-") || name.starts_with("list-"), cards).await?;
+    remove_unused_details(books).await?;
+    Ok(is_complete)
+}
+
+/// Returns whether all cards were stored.
+async fn update_changed(books: &AddressBooks, changed: Vec<OwnedEntry>) -> Result<bool, BookError> {
+    let name_of = |owner| match owner {
+        CardOwner::Account(account) => account_card_name(account),
+        CardOwner::List(list) => list_card_name(&list),
+    };
+    let changed: HashMap<_, _> = changed.into_iter().map(|(owner, entry)| (name_of(owner), entry)).collect();
+    let cards = changed.values().flatten().filter_map(card_of).collect();
+    let is_complete = replace(books, |name| changed.contains_key(name), cards).await?;
+    let details = books.open(BookOwner::Company, DETAILS_BOOK, Freshness::Now).await?;
+    let has_unused_details = details.entries().any(|entry| changed.get(&entry.name).is_some_and(Option::is_none));
+    drop(details);
+    if has_unused_details {
+        remove_unused_details(books).await?;
+    }
+    Ok(is_complete)
+}
+
+/// Replaces the cards with these names, and removes those of removed sources. Returns whether all were stored.
+async fn replace(
+    books: &AddressBooks,
+    is_replaced: impl Fn(&str) -> bool,
+    cards: Vec<CompanyCard>,
+) -> Result<bool, BookError> {
     let sources: Vec<_> =
         books.store.sources(Freshness::Now).await?.iter().map(|source| source_prefix(&source.name)).collect();
     let is_of_removed_source =
         |name: &str| name.starts_with("source-") && !sources.iter().any(|prefix| name.starts_with(prefix));
-    let is_owned = |name: &str| name.starts_with("account-") || name.starts_with("list-") || is_of_removed_source(name);
-    let commands = books.company_changes(is_owned, entries.iter().filter_map(card_of).collect()).await?;
-    if let Some(reason) = books.change_company(commands).await? {
+    let commands = books.company_changes(|name| is_replaced(name) || is_of_removed_source(name), cards).await?;
+    let refusal = books.change_company(commands).await?;
+    if let Some(reason) = &refusal {
         tracing::warn!(reason, "card not added to the company address list");
     }
-    remove_unused_details(books).await
+    Ok(refusal.is_none())
 }
 
 /// The details are read first, so that those of an account that is added meanwhile stay.

@@ -1,9 +1,12 @@
 //! Tracks open sessions, and ends them when their account changes.
 //!
-//! One task per process watches the directory. After a change it queries each account that has an open session or a
-//! cached password, once per account, and ends the sessions whose credential version, location or existence changed, or
-//! whose app password policy now forbids. Changes in quick succession are handled together, so that an import of many
-//! accounts does not cause a query for all of them each time.
+//! One task per process watches the directory. After a change it runs a [`sweep`], which ends the sessions whose
+//! credential version, location or existence changed, or whose app password policy now forbids. Changes in quick
+//! succession are handled together.
+
+mod sweep;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::HashMap,
@@ -17,23 +20,22 @@ use std::{
 use parking_lot::Mutex;
 use securanet_model::{
     AccountId, Epoch, GroupId,
-    directory::{Account, AccountStatus, DirectoryAnswer, DirectoryQuery},
-    policy::Scope,
+    changes::Access,
+    directory::{Account, AccountStatus},
 };
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
 
+use self::sweep::Sweep;
 use super::credential_cache::CredentialCache;
 use crate::{client::StoreClient, metric};
 
-/// Changes within this time are handled together. With the queries, this is well within the guaranteed second.
+/// Changes within this time are handled together.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// After a sweep the task pauses four times as long as the sweep took, up to this, to leave capacity to others.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Pause before a failed query is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Expired passwords are removed from the cache at least this often.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 
@@ -60,13 +62,33 @@ struct AccountState {
     proof: Proof,
 }
 
+/// Counts the sweeps of a process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+struct SweepNumber(u64);
+
 /// All open sessions of this process.
 #[derive(Default)]
 pub(crate) struct OpenSessions {
-    by_account: Mutex<HashMap<AccountId, Vec<Weak<OpenLogin>>>>,
-    /// The directory's change counter at the last sweep; and a request for another sweep.
-    swept: Mutex<u64>,
+    by_account: Mutex<HashMap<AccountId, Vec<Registered>>>,
+    /// Locked after `by_account`.
+    progress: Mutex<Progress>,
+    /// Requests another sweep.
     again: Notify,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    /// The directory's change counter when the last sweep began.
+    swept: u64,
+    next: SweepNumber,
+}
+
+/// A login in the registry. Dropping a login locks the registry, so what is searched under that lock is copied here.
+struct Registered {
+    state: AccountState,
+    /// The first sweep that began after the login. An earlier one may have read an older state of the account.
+    first_sweep: SweepNumber,
+    login: Weak<OpenLogin>,
 }
 
 /// The sessions of one account with the same properties.
@@ -93,42 +115,61 @@ impl OpenSessions {
         let state = AccountState::of(account, proof);
         let mut by_account = self.by_account.lock();
         let entries = by_account.entry(account.id).or_default();
-        let there = entries.iter().filter_map(Weak::upgrade).find(|login| login.state == state);
-        let login = there.unwrap_or_else(|| {
-            let (ended, sessions) = (watch::Sender::new(false), AtomicUsize::new(0));
-            let login = Arc::new(OpenLogin { state, ended, registry: self.clone(), sessions });
-            entries.push(Arc::downgrade(&login));
-            login
-        });
-        drop(by_account);
+        let same = entries.iter().find(|entry| entry.state == state);
+        if let Some(login) = same.and_then(|entry| entry.login.upgrade()) {
+            return login;
+        }
+        let (ended, sessions) = (watch::Sender::new(false), AtomicUsize::new(0));
+        let login = Arc::new(OpenLogin { state, ended, registry: self.clone(), sessions });
+        let progress = *self.progress.lock();
+        entries.push(Registered { state, first_sweep: progress.next, login: Arc::downgrade(&login) });
         // The account may have changed, and been swept, between reading and registering it.
-        if *self.swept.lock() > seen {
+        if progress.swept > seen {
             self.again.notify_one();
         }
         login
+    }
+
+    /// Begins a sweep at this value of the directory's change counter.
+    fn begin_sweep(&self, swept: u64) -> SweepNumber {
+        let mut progress = self.progress.lock();
+        let number = progress.next;
+        *progress = Progress { swept, next: SweepNumber(number.0 + 1) };
+        number
     }
 
     fn accounts(&self) -> Vec<AccountId> {
         self.by_account.lock().keys().copied().collect()
     }
 
-    /// Whether the account has a session that depends on the app password policy.
-    fn has_by_app_password(&self, id: AccountId) -> bool {
+    /// The accounts with a login between the previous sweep and this one.
+    fn accounts_opened_before(&self, sweep: SweepNumber) -> Vec<AccountId> {
         let by_account = self.by_account.lock();
-        let mut entries = by_account.get(&id).into_iter().flatten().filter_map(Weak::upgrade);
-        entries.any(|login| login.state.proof == Proof::AppPassword)
+        let opened = by_account.iter().filter(|(_, entries)| entries.iter().any(|entry| entry.first_sweep == sweep));
+        opened.map(|(id, _)| *id).collect()
     }
 
-    /// Ends the sessions of an account that no longer match it; `None`: the account was deleted.
-    fn end_unless(&self, id: AccountId, account: Option<&Account>, app_passwords: bool) {
-        let entries: Vec<_> = self.by_account.lock().get(&id).into_iter().flatten().filter_map(Weak::upgrade).collect();
-        for login in entries {
-            if let Some(reason) = login.state.broken_by(account, app_passwords)
-                && !login.ended.send_replace(true)
-            {
-                metric::logins_ended(reason);
-                tracing::info!(account = %id, reason, "account changed, open sessions closed");
-            }
+    /// Whether the account has a session that depends on the app password policy.
+    fn has_by_app_password(&self, id: AccountId) -> bool {
+        self.by_account.lock().get(&id).into_iter().flatten().any(|entry| entry.state.proof == Proof::AppPassword)
+    }
+
+    /// Ends the sessions of an account that no longer match it; `None`: the account was deleted. They leave the
+    /// registry, so that no later session joins them.
+    fn end_unless(&self, id: AccountId, access: Option<Access>, sweep: SweepNumber) {
+        let mut broken = Vec::new();
+        if let Some(entries) = self.by_account.lock().get_mut(&id) {
+            entries.retain(|entry| {
+                let reason = entry.state.broken_by(access).filter(|_| entry.first_sweep <= sweep);
+                broken.extend(reason.map(|reason| (entry.login.clone(), reason)));
+                reason.is_none()
+            });
+        }
+        for (login, reason) in broken {
+            let Some(login) = login.upgrade() else { continue };
+            login.ended.send_replace(true);
+            metric::logins_ended(reason);
+            tracing::info!(account = %id, reason, "account changed, open sessions closed");
         }
     }
 }
@@ -151,7 +192,7 @@ impl Drop for OpenLogin {
     fn drop(&mut self) {
         let mut by_account = self.registry.by_account.lock();
         let Some(entries) = by_account.get_mut(&self.state.account) else { return };
-        entries.retain(|entry| entry.strong_count() > 0);
+        entries.retain(|entry| entry.login.strong_count() > 0);
         if entries.is_empty() {
             by_account.remove(&self.state.account);
         }
@@ -170,17 +211,16 @@ impl AccountState {
     }
 
     /// Why a session with these properties must end, if it must.
-    fn broken_by(&self, account: Option<&Account>, app_passwords: bool) -> Option<&'static str> {
-        let Some(account) = account else { return Some("deleted") };
-        let now = Self::of(account, self.proof);
-        if account.status != AccountStatus::Active {
+    fn broken_by(&self, access: Option<Access>) -> Option<&'static str> {
+        let Some(access) = access else { return Some("deleted") };
+        if access.status != AccountStatus::Active {
             Some("suspended")
-        } else if now.credential_version != self.credential_version {
+        } else if access.credential_version != self.credential_version {
             Some("credentials")
-        } else if self.proof == Proof::AppPassword && !app_passwords {
+        } else if self.proof == Proof::AppPassword && !access.allows_app_passwords {
             Some("policy")
         } else {
-            (now != *self).then_some("moved")
+            (access.group != self.group || access.epoch != self.epoch).then_some("moved")
         }
     }
 }
@@ -193,6 +233,7 @@ pub(crate) async fn watch(
     logins: Arc<OpenSessions>,
     credential_cache: Weak<CredentialCache>,
 ) {
+    let mut cursor = None;
     loop {
         let ended = tokio::select! {
             changed = changes.changed() => changed.is_err(),
@@ -209,75 +250,10 @@ pub(crate) async fn watch(
         tokio::time::sleep(BATCH_DELAY).await;
         let index = *changes.borrow_and_update();
         let Some(credential_cache) = credential_cache.upgrade() else { return };
-        *logins.swept.lock() = index;
+        let number = logins.begin_sweep(index);
         let began = Instant::now();
-        sweep(&client, &logins, &credential_cache).await;
+        cursor =
+            Sweep { client: &client, logins: &logins, credential_cache: &credential_cache, number }.run(cursor).await;
         tokio::time::sleep((began.elapsed() * 4).min(PAUSE_MAX)).await;
-    }
-}
-
-async fn sweep(client: &StoreClient, logins: &OpenSessions, credential_cache: &CredentialCache) {
-    let mut accounts = [logins.accounts(), credential_cache.accounts()].concat();
-    accounts.sort_unstable();
-    accounts.dedup();
-    for id in accounts {
-        let account = account(client, id).await;
-        credential_cache.remove(id, account.as_ref().map(|account| account.credential_version));
-        // Queried only for accounts with such sessions, and after their registration. A session that is registered
-        // during this sweep requests another one.
-        let app_passwords = !logins.has_by_app_password(id) || may_use_app_passwords(client, id).await;
-        logins.end_unless(id, account.as_ref(), app_passwords);
-    }
-}
-
-/// Whether policy allows app passwords for the account. Retries until there is an answer.
-async fn may_use_app_passwords(client: &StoreClient, id: AccountId) -> bool {
-    loop {
-        let query = DirectoryQuery::Policy("account.app_passwords".to_owned(), Scope::Account(id));
-        match super::ask(client, query).await {
-            Ok(DirectoryAnswer::Policy(value)) => return value.is_none_or(|(value, _)| value != "false"),
-            Ok(_) | Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
-        }
-    }
-}
-
-/// The current account. Retries until there is an answer: an unavailable directory must not end sessions.
-async fn account(client: &StoreClient, id: AccountId) -> Option<Account> {
-    loop {
-        match super::ask(client, DirectoryQuery::AccountById(id)).await {
-            Ok(DirectoryAnswer::Account(account)) => return account,
-            Ok(_) | Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use securanet_model::{Address, DomainId, TenantId, UnixMillis, directory::Quota};
-
-    use super::*;
-
-    #[test]
-    fn account_with_too_many_sessions_gets_another_when_one_ends() {
-        let account = |id| Account {
-            id: AccountId::new(id),
-            tenant: TenantId::new(1),
-            domain: DomainId::new(1),
-            address: Address::parse("ann@example.org").unwrap(),
-            display_name: String::new(),
-            status: AccountStatus::Active,
-            quota: Quota::default(),
-            group: GroupId::new(1),
-            epoch: Epoch::new(1),
-            credential_version: 1,
-            created: UnixMillis::new(0),
-        };
-        let logins = Arc::new(OpenSessions::default());
-        let open = |id| logins.open(&account(id), Proof::Password, 0);
-        let mut sessions: Vec<_> = (0..SESSIONS_MAX).map(|_| open(1).unwrap()).collect();
-        assert!(open(1).is_none() && open(1).is_none());
-        assert!(open(2).is_some(), "another account");
-        sessions.pop();
-        assert!(open(1).is_some());
     }
 }

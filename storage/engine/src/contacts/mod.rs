@@ -113,7 +113,10 @@ fn run(tx: &mut Tx<'_>, owner: Owner, book: &str, command: &BookCommand) -> Step
     tx.put_record(keys.of(Kind::Totals), &totals);
     match owner {
         Owner::Account(account) => account::attached::charge(tx, account, before.size_bytes, totals.size_bytes)?,
-        Owner::Company if book == DETAILS_BOOK => tx.touch(Topic::Directory),
+        Owner::Company if book == DETAILS_BOOK => {
+            crate::directory::changes::follow_details(tx, command)?;
+            tx.touch(Topic::Directory);
+        }
         Owner::Company => {}
     }
     Ok(reply)

@@ -16,6 +16,7 @@
 mod accounts;
 mod addresses;
 mod aliases;
+pub(crate) mod changes;
 mod check;
 mod cluster;
 mod credentials;
@@ -77,7 +78,13 @@ pub(crate) fn apply(
     clock: UnixMillis,
     command: &DirectoryCommand,
 ) -> Result<DirectoryReply, EngineError> {
-    match run(tx, clock, command) {
+    let savepoint = tx.savepoint();
+    let outcome = run(tx, clock, command);
+    if outcome.is_ok() {
+        changes::follow(tx, &savepoint)?;
+    }
+    tx.release(savepoint);
+    match outcome {
         Ok(reply) => {
             // Data about remote domains has no watches.
             let of_strangers = matches!(
@@ -176,6 +183,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
 pub(crate) fn recover(tx: &mut Tx<'_>, lost: &[NodeName]) -> Result<(), EngineError> {
     cluster::jump(tx)?;
     nodes::jump(tx)?;
+    changes::recover(tx)?;
     lost.iter().try_for_each(|name| nodes::remove_lost(tx, name))?;
     tx.touch(Topic::Directory);
     Ok(())
@@ -219,6 +227,7 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &DirectoryQuery) -> Result<Dire
         Q::EnrolmentSecrets => A::EnrolmentSecrets(lifecycle::secrets(view)?),
         Q::Source(query) => A::Source(source::answer(view, query)?),
         Q::Protection(query) => A::Protection(Box::new(protection::answer(view, query)?)),
+        Q::Changes(query) => A::Changes(changes::answer(view, query)?),
     })
 }
 

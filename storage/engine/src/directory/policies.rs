@@ -116,7 +116,7 @@ fn row_key(view: &ReadView<'_>, scope: Scope, key: &str) -> Key {
     view.key(Table::Policy).u8(kind).u64(id).bytes(key.as_bytes())
 }
 
-fn parse(mut fields: Fields<'_>) -> Result<(Scope, String), EngineError> {
+pub(super) fn parse(mut fields: Fields<'_>) -> Result<(Scope, String), EngineError> {
     let damaged = || EngineError::Inconsistent("a policy's key is damaged".to_owned());
     let (kind, id) = (fields.u8()?, fields.u64()?);
     let scope = match kind {

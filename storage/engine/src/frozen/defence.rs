@@ -1,13 +1,16 @@
-//! Stored format of the quarantine, records, training jobs, counters, bans, restrictions and DMARC reports.
+//! Stored format of the quarantine, records, training jobs, counters, bans, restrictions, DMARC reports and changes.
 
 use securanet_model::{
     AccountId, AppPasswordId, Command, DomainId, MailboxId, TenantId,
     account::{AccountCommand, UidSet},
+    changes::APP_PASSWORDS_POLICY,
+    contacts::{BookCommand, DETAILS_BOOK, Owner},
     delivery::{Deliver, QuotaRule},
     directory::{DirectoryCommand, Quota},
     dmarc_report::{Disposition, DmarcCounts, DmarcRow},
     level::Level,
     outbound::OutboundCommand,
+    policy::Scope,
     protection::*,
     screening::*,
     tls_report::day_of,
@@ -79,4 +82,35 @@ fn format_of_protection_is_unchanged() {
     let commands = commands.map(|command| Command::Directory(DirectoryCommand::from(command)));
     let commands = [Command::RaiseLevel(Level::SIXTH)].into_iter().chain(directory()).chain(commands);
     check(0, commands.collect(), include_str!("protection.txt"));
+}
+
+#[test]
+fn format_of_held_forwarding_is_unchanged() {
+    let hold = |id, text, is_held| {
+        Command::Outbound(OutboundCommand::HoldForwarding(AccountId::new(id), address(text), is_held))
+    };
+    let commands = vec![
+        Command::RaiseLevel(Level::SEVENTH),
+        hold(1, "ann@a.example", true),
+        hold(2, "bob@a.example", true),
+        hold(2, "renamed@a.example", false),
+    ];
+    check(1, commands, include_str!("held_forwarding.txt"));
+}
+
+#[test]
+fn format_of_changes_is_unchanged() {
+    let forbid = DirectoryCommand::SetPolicy {
+        key: APP_PASSWORDS_POLICY.to_owned(),
+        scope: Scope::Cluster,
+        value: Some("false".to_owned()),
+    };
+    let details = BookCommand::Put { is_new: true, title: None, description: None };
+    let last = [
+        Command::Directory(forbid),
+        Command::Directory(DirectoryCommand::DeleteAccount { account: AccountId::new(2) }),
+        Command::Contacts(Owner::Company, DETAILS_BOOK.to_owned(), details),
+    ];
+    let commands = [Command::RaiseLevel(Level::SEVENTH)].into_iter().chain(directory()).chain(last);
+    check(0, commands.collect(), include_str!("changes.txt"));
 }

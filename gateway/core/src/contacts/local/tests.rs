@@ -1,0 +1,61 @@
+//! Tests that the cards follow the directory without reading all of it.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use securanet_model::{
+    Command,
+    contacts::COMPANY_BOOK,
+    directory::{DirectoryCommand as C, List},
+};
+
+use super::*;
+use crate::test_shards::Shards;
+
+async fn texts(books: &AddressBooks, book: &str) -> Vec<String> {
+    let copy = books.open(BookOwner::Company, book, Freshness::Now).await.unwrap();
+    let mut texts: Vec<_> = copy.entries().map(|entry| entry.card.text.clone()).collect();
+    texts.sort();
+    texts
+}
+
+#[tokio::test]
+async fn changes_give_the_cards_of_a_complete_run_without_one() {
+    let (shards, accounts) = Shards::with_directory(Level::SEVENTH, 3);
+    let books = AddressBooks::new(StoreClient::new(shards.clone()));
+    let mut progress = run(&books, None).await.unwrap();
+    let (first, second) = (accounts[0].id, accounts[1].id);
+    let list = List {
+        address: Address::parse("All@example.org").unwrap(),
+        owner: None,
+        members: vec![accounts[2].address.clone()],
+    };
+    let mut details = Contact::default();
+    details.add(Field::Surname, "Example");
+    let put_details = CompanyCard::new(&account_card_name(first), &details, None).put();
+    let commands = [
+        Command::Directory(C::UpdateAccount {
+            account: first,
+            display_name: Some("Ann".into()),
+            status: None,
+            quota: None,
+        }),
+        Command::Directory(C::PutList(list.clone())),
+        Command::Contacts(securanet_model::contacts::Owner::Company, DETAILS_BOOK.to_owned(), put_details),
+        Command::Directory(C::DeleteList { address: list.address }),
+        Command::Directory(C::DeleteAccount { account: second }),
+    ];
+    for command in commands {
+        let (before, scans) = (texts(&books, COMPANY_BOOK).await, shards.scans.load(Relaxed));
+        shards.apply(GroupId::DIRECTORY, vec![command.clone()]);
+        progress = run(&books, progress).await.unwrap();
+        assert_eq!(shards.scans.load(Relaxed), scans, "{command:?}");
+        let after = texts(&books, COMPANY_BOOK).await;
+        assert_ne!(after, before, "{command:?}");
+        update_all(&books).await.unwrap();
+        assert_eq!(texts(&books, COMPANY_BOOK).await, after, "{command:?}");
+    }
+    assert_eq!(texts(&books, DETAILS_BOOK).await.len(), 1);
+    shards.apply(GroupId::DIRECTORY, vec![Command::Directory(C::DeleteAccount { account: first })]);
+    run(&books, progress).await.unwrap();
+    assert_eq!((texts(&books, DETAILS_BOOK).await.len(), texts(&books, COMPANY_BOOK).await.len()), (0, 1));
+}

@@ -26,7 +26,7 @@ TESTED := --lib --bins --tests
 # Three for each core: see the profile `all` in .config/nextest.toml.
 SLOTS = $$((3 * $$(nproc)))
 
-.PHONY: help demo sites release test bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-growth format-check lint docs build rocksdb build-deps test-deps
+.PHONY: help demo sites release test bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint docs build rocksdb build-deps test-deps
 
 help: ## Say what there is
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -98,6 +98,9 @@ bench-attacks: ## What ordinary mail gets while a client attacks; prints a table
 
 bench-latency: ## Time of single messages, also from clients that write the line end separately (takes a minute)
 	tests/bench/latency.sh
+
+bench-sessions: ## How long a session outlives its password, with 2,000 accounts logged in across sites (takes five minutes)
+	tests/bench/sessions.sh
 
 bench-growth: ## What operations cost in a store with 1.5 million messages and in one with a tenth of them (takes ten minutes)
 	tests/bench/growth.sh

@@ -41,7 +41,9 @@ pub fn fuzz_sasl(data: &[u8]) {
 }
 
 fn fuzz_plain(data: &[u8]) {
-    if let Ok(message) = login::plain::PlainMessage::parse(data) {
+    if let Ok(message) = login::plain::PlainMessage::parse(data)
+        && std::str::from_utf8(data).is_ok()
+    {
         let written = [message.authzid.as_bytes(), message.authcid.as_bytes(), message.password].join(&0);
         assert_eq!(written, data, "PLAIN is read without loss");
     }

@@ -143,7 +143,8 @@ impl Command {
 }
 
 fn user(rest: Option<&[u8]>) -> Result<Command, CommandError> {
-    let name = rest.and_then(|rest| std::str::from_utf8(rest).ok()).map(str::trim).unwrap_or_default();
+    let name = securanet_gateway::login::encoding::text(rest.unwrap_or_default());
+    let name = name.trim();
     if name.is_empty() {
         Err(CommandError::Arguments("No username specified."))
     } else {

@@ -7,7 +7,7 @@ use hyper::{
     header::{self, HeaderValue},
 };
 use parking_lot::Mutex;
-use securanet_gateway::login::{Authenticator, Login, LoginError, SaslContext};
+use securanet_gateway::login::{Authenticator, Login, LoginError, SaslContext, encoding};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -48,13 +48,12 @@ impl Logins {
     }
 }
 
-/// User name and password. Some clients ignore the challenge's charset and send ISO 8859-1 (RFC 7617 B.2).
+/// User name and password. Some clients ignore the challenge's charset and send Windows-1252 (RFC 7617 B.2).
 pub(crate) fn credentials(field: &[u8]) -> Option<(String, Zeroizing<String>)> {
     let (scheme, encoded) = std::str::from_utf8(field).ok()?.trim().split_once(' ')?;
     let bytes =
         Zeroizing::new(BASE64_STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?);
-    let latin1 = |_| bytes.iter().copied().map(char::from).collect();
-    let text: Zeroizing<String> = Zeroizing::new(std::str::from_utf8(&bytes).map_or_else(latin1, str::to_owned));
+    let text = Zeroizing::new(encoding::text(&bytes).into_owned());
     text.split_once(':').map(|(user, password)| (user.to_owned(), Zeroizing::new(password.to_owned())))
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     Login, LoginError, Mechanism, SaslContext, SaslStep,
     authenticator::{Authenticator, Found, nonce, report},
+    encoding,
     login_name::LoginName,
     plain::PlainMessage,
     protected::Permit,
@@ -70,7 +71,7 @@ impl Exchange {
             State::Begin if !offered => Err(LoginError::Malformed("mechanism is not offered on this connection")),
             State::Begin if response.is_empty() => Ok(self.ask_first()),
             State::Begin | State::ClientSpeaks => self.first(response).await,
-            State::LoginUser => self.login_user(response),
+            State::LoginUser => Ok(self.login_user(response)),
             State::LoginPassword { user } => self.with_password(&user, None, response).await,
             State::ScramFinal(last) => self.scram_final(*last, response).await,
             State::ScramDone(login) if response.is_empty() => Ok(SaslStep::Done(login)),
@@ -90,21 +91,20 @@ impl Exchange {
 
     async fn first(&mut self, response: &[u8]) -> Result<SaslStep, LoginError> {
         match self.mechanism {
-            Mechanism::Login => self.login_user(response),
+            Mechanism::Login => Ok(self.login_user(response)),
             Mechanism::Plain => {
                 let message = PlainMessage::parse(response).map_err(LoginError::Malformed)?;
-                self.with_password(message.authcid, Some(message.authzid), message.password).await
+                self.with_password(&message.authcid, Some(&message.authzid), message.password).await
             }
             Mechanism::ScramSha256 | Mechanism::ScramSha256Plus => self.scram_first(response).await,
         }
     }
 
-    fn login_user(&mut self, response: &[u8]) -> Result<SaslStep, LoginError> {
+    fn login_user(&mut self, response: &[u8]) -> SaslStep {
         // Some old clients append a NUL.
         let name = response.strip_suffix(b"\0").unwrap_or(response);
-        let user = std::str::from_utf8(name).map_err(|_| LoginError::Malformed("user name must be UTF-8"))?.to_owned();
-        self.state = State::LoginPassword { user };
-        Ok(SaslStep::Challenge(b"Password:".to_vec()))
+        self.state = State::LoginPassword { user: encoding::text(name).into_owned() };
+        SaslStep::Challenge(b"Password:".to_vec())
     }
 
     async fn with_password(&self, user: &str, authzid: Option<&str>, password: &[u8]) -> Result<SaslStep, LoginError> {

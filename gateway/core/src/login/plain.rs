@@ -1,12 +1,16 @@
 //! Parser for the message of PLAIN (RFC 4616).
 
+use std::borrow::Cow;
+
+use super::encoding::text;
+
 /// `[authzid] NUL authcid NUL passwd`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct PlainMessage<'a> {
     /// The user to act as; empty for the client itself.
-    pub(crate) authzid: &'a str,
+    pub(crate) authzid: Cow<'a, str>,
     /// The authenticated user.
-    pub(crate) authcid: &'a str,
+    pub(crate) authcid: Cow<'a, str>,
     /// Its password.
     pub(crate) password: &'a [u8],
 }
@@ -26,8 +30,7 @@ impl<'a> PlainMessage<'a> {
         if authcid.is_empty() || password.is_empty() {
             return Err("PLAIN message must contain a user name and a password");
         }
-        let text = |bytes| std::str::from_utf8(bytes).map_err(|_| "PLAIN message must be UTF-8");
-        Ok(Self { authzid: text(authzid)?, authcid: text(authcid)?, password })
+        Ok(Self { authzid: text(authzid), authcid: text(authcid), password })
     }
 }
 
@@ -38,14 +41,14 @@ mod tests {
     #[test]
     fn rfc_4616_section_4_examples() {
         let message = PlainMessage::parse(b"\0tim\0tanstaaftanstaaf").ok().unwrap();
-        assert_eq!((message.authzid, message.authcid, message.password), ("", "tim", &b"tanstaaftanstaaf"[..]));
+        assert_eq!((&*message.authzid, &*message.authcid, message.password), ("", "tim", &b"tanstaaftanstaaf"[..]));
         let message = PlainMessage::parse(b"Ursel\0Kurt\0xipj3plmq").ok().unwrap();
-        assert_eq!((message.authzid, message.authcid, message.password), ("Ursel", "Kurt", &b"xipj3plmq"[..]));
+        assert_eq!((&*message.authzid, &*message.authcid, message.password), ("Ursel", "Kurt", &b"xipj3plmq"[..]));
     }
 
     #[test]
     fn invalid_plain_message_is_refused() {
-        for bytes in [&b""[..], b"tim", b"tim\0pass", b"\0tim\0a\0b", b"\0\0pass", b"\0tim\0", b"\0t\xff\0pass"] {
+        for bytes in [&b""[..], b"tim", b"tim\0pass", b"\0tim\0a\0b", b"\0\0pass", b"\0tim\0"] {
             assert!(PlainMessage::parse(bytes).is_err(), "{bytes:?}");
         }
     }

@@ -70,8 +70,7 @@ async fn login(session: &mut Session, user: &[u8], password: &Secret) -> Result<
     if !session.sasl_context().is_private() {
         return Err(refused(&LoginError::PrivacyRequired));
     }
-    // A name that is not UTF-8 is handled as an unknown user, so that the refusal takes the same time.
-    let user = String::from_utf8_lossy(user);
+    let user = securanet_gateway::login::encoding::text(user);
     let peer = session.peer.ip();
     session.service.authenticator.password(&user, password.expose(), peer).await.map_err(|error| refused(&error))
 }

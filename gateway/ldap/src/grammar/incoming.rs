@@ -1,5 +1,6 @@
 //! The requests of a client as a server reads them (RFC 4511 4.2 to 4.12).
 
+use securanet_gateway::login::encoding;
 use zeroize::Zeroizing;
 
 use super::{
@@ -86,7 +87,7 @@ impl Message {
         let mut request = fields.inside(tag)?;
         let operation = match tag {
             0x60 => {
-                let (version, name) = (request.number(INTEGER)?, request.text()?);
+                let (version, name) = (request.number(INTEGER)?, encoding::text(request.bytes(STRING)?).into_owned());
                 Operation::Bind(
                     version,
                     name,

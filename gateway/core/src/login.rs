@@ -10,6 +10,7 @@
 //! - `protected`: the limits of all gateways together, and the restrictions of accounts;
 //! - [`encoding`], `plain`, `scram`: the SASL mechanisms;
 //! - `at_source`, `linked`, `lockout`: accounts whose password is checked by Active Directory or an LDAP server;
+//! - `access`: whether the users of those accounts may still log in;
 //! - `sessions`: open sessions, which end when their account changes.
 //!
 //! **An unknown user and a wrong password are indistinguishable.** Both take two directory queries (at the nearest
@@ -21,6 +22,7 @@
 //!
 //! The error for a suspended account is returned only after the correct password.
 
+mod access;
 mod at_source;
 mod authenticator;
 mod credential_cache;
@@ -48,6 +50,7 @@ use securanet_model::{
 };
 
 pub use self::{
+    access::is_withdrawal_stored,
     authenticator::{Authenticator, LoginSettings},
     exchange::Exchange,
     password::{NewAppPassword, Password, PasswordError, make_app_password, make_verifiers},
@@ -156,7 +159,8 @@ pub enum LoginError {
     /// The password was correct, but the source says that it must be changed (RFC 5530 EXPIRED, SMTP 535 5.7.8).
     #[error("authentication failed: password expired, change it in Windows")]
     PasswordExpired,
-    /// The source does not respond, and no cached verifier matches (temporary; SMTP 454 4.7.0).
+    /// The source does not respond and no cached verifier matches, or the password was not sent because it could lock the
+    /// account there (temporary; SMTP 454 4.7.0).
     #[error("temporary authentication failure, try again later")]
     SourceUnavailable,
     /// Neither TLS nor a trusted network (RFC 5530 PRIVACYREQUIRED, SMTP 538 5.7.11).
@@ -200,12 +204,23 @@ pub struct Login {
     session: Arc<sessions::Session>,
     /// When its app password expires.
     expires: Option<UnixMillis>,
+    /// For a linked account.
+    withdrawal: Option<access::Withdrawal>,
 }
 
 impl Login {
     /// Resolves within a second after the account's credentials changed, or it was suspended, deleted or moved, and
-    /// when its app password expires. Then the session must end. Cancel-safe.
+    /// when its app password expires; within a minute after its user was disabled or deleted in a source. Then the session
+    /// must end. Cancel-safe.
     pub async fn ended(&self) {
+        let Some(withdrawal) = &self.withdrawal else { return self.changed_or_expired().await };
+        tokio::select! {
+            () = withdrawal.happened() => {}
+            () = self.changed_or_expired() => {}
+        }
+    }
+
+    async fn changed_or_expired(&self) {
         let Some(expires) = self.expires else { return self.session.ended().await };
         let left = Duration::from_millis(expires.millis_since(crate::clock::now()));
         if !left.is_zero() {

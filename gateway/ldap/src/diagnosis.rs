@@ -7,12 +7,17 @@ use securanet_gateway::{
 use tokio::time::Instant;
 
 use crate::{
+    access,
     connection::LdapError,
     entry::{Class, Entry},
+    fault,
     grammar::{filter::Filter, request::Search},
     schema::Field,
     servers::{Reader, SERVER_TIMEOUT, Servers, ServiceLookup, Slot},
 };
+
+/// Users whose attributes a test reads.
+const USERS_TESTED: i64 = 150;
 
 impl Servers {
     /// Checks each server, and completes the settings from the first.
@@ -53,10 +58,32 @@ impl Servers {
             source.mapping.base.clone_from(&reader.domain.dn);
         }
         let checked = check_base(&mut reader, &mut source).await;
-        checked.map_err(|error| crate::fault::of(&source, &slot.server, Step::Search, &error))?;
+        checked.map_err(|error| fault::of(&source, &slot.server, Step::Search, &error))?;
+        if source.kind == SourceKind::ActiveDirectory {
+            self.check_attributes(&mut reader, &source).await?;
+        }
         let role = if reader.domain.is_pdc { "; this is the PDC emulator" } else { "" };
         steps.push(Ok((Step::Search, format!("{} can be read{role}", source.mapping.base))));
         Ok(source)
+    }
+
+    /// Checks that a controller shows the state of users: of those with an address, or else of any.
+    async fn check_attributes(&self, reader: &mut Reader, source: &Source) -> Result<(), SourceFault> {
+        if fault::is_global_catalog(&reader.server) {
+            return Err(fault::global_catalog(&reader.server));
+        }
+        for filter in [access::with_address(&self.schema), Filter::any()] {
+            let scope = (&self.schema, source.mapping.base.as_str());
+            let users = access::some_users(&mut reader.connection, scope, filter, USERS_TESTED).await;
+            let users = users.map_err(|error| fault::of(source, &reader.server, Step::Search, &error))?;
+            if let Some(user) = users.iter().find(|user| access::is_unreadable(user, source.kind)) {
+                return Err(fault::unreadable_at(source, &user.dn, access::CONTROL));
+            }
+            if !users.is_empty() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     async fn test_user(
@@ -66,8 +93,10 @@ impl Servers {
         dns: &ServiceLookup,
         steps: &mut Vec<TestStep>,
     ) -> Result<(), SourceFault> {
-        let entry =
-            self.look_up(&self.find_user(name).await?.id, dns).await?.entry.ok_or_else(|| self.no_user(name))?;
+        let id = self.find_user(name).await?.id;
+        let lookup = self.look_up(&id, dns).await?;
+        lookup.fault.map_or(Ok(()), Err)?;
+        let entry = lookup.entry.ok_or_else(|| self.no_user(name))?;
         steps.push(Ok((Step::Account, format!("{name} is {}", entry.dn))));
         let Some(password) = password else { return Ok(()) };
         let refused = |cause: &str, remedy: &str| Err(SourceFault::new(Step::Password, cause, remedy));
@@ -77,10 +106,13 @@ impl Servers {
                     "unlock it in Active Directory, and give phones an app password: `securanet password app-add`";
                 return refused("the password was not sent: the account is locked or nearly locked", remedy);
             }
-            AttemptsLeft::Unknown => return self.pdc_fault.lock().clone().map_or(Ok(()), Err),
+            AttemptsLeft::Unknown => {
+                let unknown = || SourceFault::new(Step::Password, "failed attempts cannot be counted", "try again");
+                return Err(self.pdc_fault.lock().clone().unwrap_or_else(unknown));
+            }
             AttemptsLeft::Known(_) | AttemptsLeft::Unlimited => {}
         }
-        match self.check_password(&entry.dn, password).await? {
+        match self.check_password(&id, &entry, password).await? {
             BindOutcome::Accepted => steps.push(Ok((Step::Password, "the password is accepted".to_owned()))),
             BindOutcome::Wrong => return refused("the password is wrong", "type it again, or reset it in the source"),
             BindOutcome::Locked => return refused("the account is locked", "unlock it in the source"),

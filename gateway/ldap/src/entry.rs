@@ -127,7 +127,7 @@ impl Entry {
             login_names: login_names(raw, schema),
             target: texts(Field::Target).find_map(|text| address(without_prefix(text, "smtp:").unwrap_or(text))),
             has_exchange_mailbox: raw.values(schema.of(Field::Mailbox)).any(|guid| guid.iter().any(|byte| *byte != 0)),
-            is_disabled: number(Field::Control) & ACCOUNT_DISABLED != 0,
+            is_disabled: number(Field::Control) & ACCOUNT_DISABLED != 0 || crate::access::is_locked(raw),
             is_shared: number(Field::RecipientType) & SHARED_MAILBOX != 0,
             expires: texts(Field::Expires).find_map(time),
             password_set: password_set(raw, schema),

@@ -5,6 +5,7 @@
 //! is unreliable and its data untrusted: each request has a deadline, each response has limits, and only TLS with the
 //! source's own CA is used.
 
+mod access;
 mod connection;
 mod diagnosis;
 mod entry;

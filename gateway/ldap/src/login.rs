@@ -1,8 +1,9 @@
 //! What a login needs from a source: the user's DN, the attempts until a lockout, and the meaning of a bind's result.
 //!
-//! Domain controllers do not replicate the count of failed attempts; only the PDC emulator knows all of them.
+//! Domain controllers do not replicate the count of failed attempts; only the PDC emulator knows all of them. All else
+//! replicates with a delay, so a bind uses the DN that its own server has just shown.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     clock,
@@ -12,10 +13,10 @@ use securanet_gateway::{
     },
     source::{AttemptsLeft, BindOutcome, LoginEntry, SourceFault, Step},
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
-    entry,
+    access, entry, fault,
     grammar::{
         request::Search,
         response::{Outcome, RawEntry},
@@ -25,9 +26,10 @@ use crate::{
 };
 
 const FINE_GRAINED_POLICY: &str = "msDS-ResultantPSO";
-/// OpenLDAP's password policy returns "invalid credentials" for a locked account.
-const LOCKED_IN_LDAP: &str = "pwdAccountLockedTime";
-const COUNTERS: [&str; 4] = ["badPwdCount", "badPasswordTime", "lockoutTime", FINE_GRAINED_POLICY];
+const FAILURES: &str = "badPwdCount";
+const OF_USER: [&str; 5] = [access::CONTROL, FAILURES, "badPasswordTime", "lockoutTime", FINE_GRAINED_POLICY];
+/// After a wrong password that has left no count, no unknown one is sent for twice the usual observation window.
+const UNCOUNTED_FOR: Duration = Duration::from_secs(3600);
 
 /// When Active Directory locks an account.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -59,15 +61,23 @@ impl LockoutPolicy {
         read().unwrap_or(Self::UNREADABLE)
     }
 
-    fn attempts_left(self, user: &RawEntry, now: UnixMillis) -> AttemptsLeft {
-        let age_millis = |name| user.texts(name).find_map(entry::time).map(|at| now.millis_since(at));
-        if age_millis("lockoutTime").is_some_and(|age| self.duration_millis == 0 || age < self.duration_millis) {
-            return AttemptsLeft::Known(0);
+    /// The error names an attribute whose value is not understood.
+    fn attempts_left(self, user: &RawEntry, now: UnixMillis) -> Result<u32, &'static str> {
+        let age_millis = |name: &'static str| match user.texts(name).next() {
+            None | Some("0") => Ok(None),
+            Some(text) => entry::time(text).map(|at| Some(now.millis_since(at))).ok_or(name),
+        };
+        if age_millis("lockoutTime")?.is_some_and(|age| self.duration_millis == 0 || age < self.duration_millis) {
+            return Ok(0);
         }
-        let is_reset = age_millis("badPasswordTime").is_some_and(|age| age > self.window_millis);
-        let failures = if is_reset { 0 } else { user.get("badPwdCount").unwrap_or(0) };
+        let is_reset = age_millis("badPasswordTime")?.is_some_and(|age| age > self.window_millis);
+        // A controller has no count until the user's first logon there.
+        let failures = match user.texts(FAILURES).next() {
+            Some(text) if !is_reset => text.parse().map_err(|_| FAILURES)?,
+            Some(_) | None => 0,
+        };
         // An account that is not locked accepts its password, whatever the count.
-        AttemptsLeft::Known(self.threshold.saturating_sub(failures).max(1))
+        Ok(self.threshold.saturating_sub(failures).max(1))
     }
 }
 
@@ -76,51 +86,132 @@ pub(crate) struct Lookup {
     pub(crate) entry: Option<LoginEntry>,
     /// Whether failed attempts can be counted now, or need not be.
     pub(crate) is_counted: bool,
+    /// Why the attempts of this user cannot be read.
+    pub(crate) fault: Option<SourceFault>,
 }
 
 impl Servers {
     /// Searches a user's entry. The steps do not depend on whether it exists.
     pub(crate) async fn look_up(&self, id: &EntryId, dns: &ServiceLookup) -> Result<Lookup, SourceFault> {
-        let password_set = Some(self.schema.of(Field::PasswordSet)).filter(|name| !name.is_empty());
-        let attributes: Vec<_> = COUNTERS.into_iter().chain(password_set).collect();
-        let search = Search::below(&self.source.mapping.base, self.schema.by_id(id), &attributes);
-        let (mut entries, domain) = self.search(&search).await?;
-        let mut user = entries.pop();
-        let policy = match user.as_ref().and_then(|user| user.get::<String>(FINE_GRAINED_POLICY)) {
-            Some(dn) => self.fine_grained_policy(&dn).await?,
-            None => domain.lockout,
-        };
+        let search = self.search_for(id);
+        let (entries, domain) = self.search(&search).await?;
+        let mut user = self.only(entries)?;
+        let mut policy = self.policy_of(user.as_ref(), &domain).await?;
         let mut is_counted = true;
         if policy.threshold > 0 && !domain.is_pdc {
             let at_pdc = self.search_at_pdc(&search, &domain, dns).await;
             is_counted = at_pdc.is_some();
-            user = at_pdc.and_then(|mut entries| entries.pop()).or(user);
+            if let Some(found) = self.only(at_pdc.unwrap_or_default())? {
+                if user.is_none() {
+                    policy = self.policy_of(Some(&found), &domain).await?;
+                }
+                user = Some(found);
+            }
         }
         if policy.threshold > 0 || domain.lockout.threshold == 0 && user.is_none() {
             self.note_pdc((!is_counted).then(|| no_pdc(&domain)));
         }
+        let has_global_catalog =
+            self.source.kind == SourceKind::ActiveDirectory && self.source.servers.iter().any(fault::is_global_catalog);
+        let attempts_left = match &user {
+            // The user's fine-grained policy is hidden too, so the domain's threshold says nothing.
+            Some(user) if access::is_unreadable(user, self.source.kind) => Err(access::CONTROL),
+            Some(user) if has_global_catalog && user.values(FAILURES).next().is_none() => Err(FAILURES),
+            _ if policy.threshold == 0 => Ok(AttemptsLeft::Unlimited),
+            Some(user) if is_counted && self.is_count_hidden(id, user) => Err(FAILURES),
+            Some(user) if is_counted => policy.attempts_left(user, clock::now()).map(AttemptsLeft::Known),
+            Some(_) | None => Ok(AttemptsLeft::Unknown),
+        };
+        let unreadable = user.as_ref().zip(attempts_left.err());
+        let fault = unreadable.map(|(user, attribute)| fault::unreadable_at(&self.source, &user.dn, attribute));
+        self.note_unreadable(FAILURES, id, fault.clone());
         let entry = user.map(|user| LoginEntry {
             password_set: entry::password_set(&user, &self.schema),
-            attempts_left: match policy.threshold {
-                0 => AttemptsLeft::Unlimited,
-                _ if is_counted => policy.attempts_left(&user, clock::now()),
-                _ => AttemptsLeft::Unknown,
-            },
+            attempts_left: attempts_left.unwrap_or(AttemptsLeft::Unknown),
             dn: user.dn,
         });
-        Ok(Lookup { entry, is_counted })
+        Ok(Lookup { entry, is_counted, fault })
     }
 
-    /// Sends a password.
-    pub(crate) async fn check_password(&self, dn: &str, password: &[u8]) -> Result<BindOutcome, SourceFault> {
-        let outcome = interpret(&self.bind(dn, password).await?).unwrap_or(BindOutcome::Locked);
-        if outcome == BindOutcome::Wrong && self.source.kind == SourceKind::Ldap {
-            let (entries, _) = self.search(&Search::entry(dn, &[LOCKED_IN_LDAP])).await?;
-            if entries.iter().any(|entry| entry.values(LOCKED_IN_LDAP).next().is_some()) {
-                return Ok(BindOutcome::Locked);
+    /// Sends a password, once, to the first server that knows the user and the last change of the password. Another one
+    /// would call the correct password wrong.
+    pub(crate) async fn check_password(
+        &self,
+        id: &EntryId,
+        entry: &LoginEntry,
+        password: &[u8],
+    ) -> Result<BindOutcome, SourceFault> {
+        let (search, pdc) = (self.search_for(id), self.pdc_by_dns.lock().clone());
+        for slot in self.slots.iter().chain(pdc.as_deref()) {
+            let Ok((entries, _)) = self.search_at(slot, &search).await else { continue };
+            let is_current = |user: &RawEntry| entry::password_set(user, &self.schema) >= entry.password_set;
+            let Some(user) = self.only(entries)?.filter(is_current) else { continue };
+            let Some(outcome) = self.bind_at(slot, &user.dn, password).await else { continue };
+            return match meaning(&outcome?)? {
+                BindOutcome::Wrong => self.explain_wrong(slot, id, &user).await,
+                outcome => Ok(outcome),
+            };
+        }
+        Err(self.no_server())
+    }
+
+    /// Sends a password with this name to the first server that can be reached.
+    pub(crate) async fn bind(&self, dn: &str, password: &[u8]) -> Result<BindOutcome, SourceFault> {
+        for slot in &self.slots {
+            if let Some(outcome) = self.bind_at(slot, dn, password).await {
+                return meaning(&outcome?);
             }
         }
-        Ok(outcome)
+        Err(self.no_server())
+    }
+
+    /// "Invalid credentials" is also the response for a user who has just moved, and OpenLDAP's for a locked one.
+    async fn explain_wrong(&self, slot: &Slot, id: &EntryId, before: &RawEntry) -> Result<BindOutcome, SourceFault> {
+        let found = self.search_at(slot, &self.search_for(id)).await;
+        // The refusal stands: a fault would let the cached verifier accept the password.
+        let Ok((entries, _)) = found else { return Ok(BindOutcome::Locked) };
+        let Some(user) = self.only(entries)?.filter(|user| user.dn == before.dn) else {
+            return Err(SourceFault::new(Step::Password, format!("{} has just moved", before.dn), "try again"));
+        };
+        if self.source.kind == SourceKind::ActiveDirectory && user.values(FAILURES).next().is_none() {
+            let mut uncounted = self.uncounted.lock();
+            uncounted.retain(|_, at| at.elapsed() < UNCOUNTED_FOR);
+            uncounted.insert(id.clone(), Instant::now());
+        }
+        let is_locked = user.values(access::LOCKED_SINCE).next().is_some();
+        Ok(if is_locked { BindOutcome::Locked } else { BindOutcome::Wrong })
+    }
+
+    /// A missing count may be unset, but not after a wrong password.
+    fn is_count_hidden(&self, id: &EntryId, user: &RawEntry) -> bool {
+        user.values(FAILURES).next().is_none()
+            && self.uncounted.lock().get(id).is_some_and(|at| at.elapsed() < UNCOUNTED_FOR)
+    }
+
+    fn search_for(&self, id: &EntryId) -> Search {
+        let fixed: &[&str] = match self.source.kind {
+            SourceKind::ActiveDirectory => &OF_USER,
+            SourceKind::Ldap => &[access::LOCKED_SINCE],
+        };
+        let password_set = Some(self.schema.of(Field::PasswordSet)).filter(|name| !name.is_empty());
+        let attributes: Vec<_> = fixed.iter().copied().chain(password_set).collect();
+        Search::below(&self.source.mapping.base, self.schema.by_id(id), &attributes)
+    }
+
+    /// The entry with an id. With several, the password of one user could open the mailbox of another.
+    fn only(&self, mut entries: Vec<RawEntry>) -> Result<Option<RawEntry>, SourceFault> {
+        if let [first, second, ..] = &entries[..] {
+            let cause = format!("{:?} and {:?} have the same {}", first.dn, second.dn, self.schema.of(Field::Id));
+            return Err(SourceFault::new(Step::Account, cause, "read the field id from a unique attribute"));
+        }
+        Ok(entries.pop())
+    }
+
+    async fn policy_of(&self, user: Option<&RawEntry>, domain: &Domain) -> Result<LockoutPolicy, SourceFault> {
+        match user.and_then(|user| user.get::<String>(FINE_GRAINED_POLICY)) {
+            Some(dn) => self.fine_grained_policy(&dn).await,
+            None => Ok(domain.lockout),
+        }
     }
 
     async fn fine_grained_policy(&self, dn: &str) -> Result<LockoutPolicy, SourceFault> {
@@ -169,6 +260,10 @@ fn no_pdc(domain: &Domain) -> SourceFault {
         "the PDC emulator does not respond, so only passwords that were used here before are accepted",
         format!("start it, and add it with --server or let `delivery.dns` resolve {}", pdc_name(domain)),
     )
+}
+
+fn meaning(outcome: &Outcome) -> Result<BindOutcome, SourceFault> {
+    interpret(outcome).ok_or_else(|| SourceFault::new(Step::Password, outcome.to_string(), "see the server's log"))
 }
 
 /// The meaning of a bind's result; `None` for a fault of the server.
@@ -233,7 +328,10 @@ mod tests {
             (format!("{failed}|badPwdCount: 5|lockoutTime: 116444736000000000"), 120, 5),
         ] {
             let counted = policy.attempts_left(&raw("", &user), UnixMillis::new(seconds * 1000));
-            assert_eq!(counted, AttemptsLeft::Known(left), "{user} after {seconds} s");
+            assert_eq!(counted, Ok(left), "{user} after {seconds} s");
+        }
+        for name in ["badPwdCount", "badPasswordTime", "lockoutTime"] {
+            assert_eq!(policy.attempts_left(&raw("", &format!("{name}: x")), UnixMillis::new(0)), Err(name));
         }
         assert_eq!(LockoutPolicy::read(&RawEntry::default(), LockoutPolicy::FINE_GRAINED), LockoutPolicy::UNREADABLE);
     }

@@ -2,7 +2,7 @@
 //!
 //! A source that works is not probed, so idle gateways cost a domain controller nothing.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use securanet_gateway::model::source::{ProblemSubject, SourceCommand};
 use tokio::time::{Instant, timeout};
@@ -39,6 +39,7 @@ pub(crate) async fn watch(ldap: &Ldap, servers: &Servers) {
             }
             if timeout(PROBE_PAUSE, servers.changed.notified()).await.is_err() {
                 ldap.probe(servers).await;
+                read_again(ldap, servers).await;
             }
         }
         tracing::info!(%source, "source available again");
@@ -48,7 +49,17 @@ pub(crate) async fn watch(ldap: &Ldap, servers: &Servers) {
 
 fn problem(servers: &Servers) -> Option<String> {
     let outage = servers.outage().map(|fault| format!("no server works, and logins use cached verifiers: {fault}"));
-    outage.or_else(|| servers.pdc_fault.lock().as_ref().map(ToString::to_string))
+    let unreadable = || servers.unreadable.lock().values().next().map(|(_, fault)| fault.to_string());
+    outage.or_else(unreadable).or_else(|| servers.pdc_fault.lock().as_ref().map(ToString::to_string))
+}
+
+/// Reads the users again whose attributes were hidden. Each request records its own result.
+async fn read_again(ldap: &Ldap, servers: &Servers) {
+    let ids: BTreeSet<_> = servers.unreadable.lock().values().map(|(id, _)| id.clone()).collect();
+    for id in ids {
+        drop(servers.look_up(&id, &ldap.settings.dns).await);
+        drop(servers.user_access(&[id]).await);
+    }
 }
 
 /// Whether the directory has stored it.

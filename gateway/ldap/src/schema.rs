@@ -103,7 +103,8 @@ impl Schema {
     /// All attributes of an entry.
     pub(crate) fn all(&self) -> Vec<&str> {
         let mapped = self.attributes.iter().map(String::as_str).filter(|name| !name.is_empty());
-        mapped.chain(["objectClass", "cn", crate::entry::MARK_ATTRIBUTE]).collect()
+        let locks = crate::access::LOCKS.into_iter().filter(|_| self.kind == SourceKind::Ldap);
+        mapped.chain(["objectClass", "cn", crate::entry::MARK_ATTRIBUTE]).chain(locks).collect()
     }
 
     /// All attributes that a user's entry needs.

@@ -4,6 +4,7 @@
 //! and request together. A server that failed is skipped for half a minute.
 
 use std::{
+    collections::{BTreeMap, HashMap, HashSet},
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -17,7 +18,7 @@ use rustls::{
 use securanet_gateway::{
     model::{
         SiteName,
-        source::{Server, Source, SourceKind},
+        source::{EntryId, Server, Source, SourceKind},
     },
     source::{SourceFault, Step},
     store::BoxFuture,
@@ -33,6 +34,7 @@ use crate::{
     entry::Dn,
     fault,
     grammar::{
+        Malformed,
         request::Search,
         response::{Outcome, RawEntry},
     },
@@ -62,6 +64,10 @@ pub(crate) struct Servers {
     pub(crate) pdc_by_dns: Mutex<Option<Arc<Slot>>>,
     /// Why failed attempts could not be counted at the last login.
     pub(crate) pdc_fault: Mutex<Option<SourceFault>>,
+    /// For each attribute that the service account cannot read, the last user of which that was noticed.
+    pub(crate) unreadable: Mutex<BTreeMap<&'static str, (EntryId, SourceFault)>>,
+    /// When a wrong password was sent for users who showed no count of failed attempts.
+    pub(crate) uncounted: Mutex<HashMap<EntryId, Instant>>,
     /// Notifies when a server fails or recovers.
     pub(crate) changed: Notify,
     pub(crate) requests: Semaphore,
@@ -73,6 +79,8 @@ pub(crate) struct Slot {
     pub(crate) server: Server,
     /// Its addresses; empty: the system's resolver knows them.
     pub(crate) addresses: Vec<IpAddr>,
+    /// The linked users that it has shown while they were new.
+    pub(crate) shown: Mutex<HashSet<EntryId>>,
     idle: Mutex<Vec<Reader>>,
     failed: Mutex<Option<(Instant, SourceFault)>>,
 }
@@ -99,7 +107,7 @@ pub(crate) struct Domain {
 
 impl Slot {
     pub(crate) fn new(server: Server, addresses: Vec<IpAddr>) -> Self {
-        Self { server, addresses, idle: Mutex::default(), failed: Mutex::default() }
+        Self { server, addresses, shown: Mutex::default(), idle: Mutex::default(), failed: Mutex::default() }
     }
 
     /// An error while the server is skipped.
@@ -120,6 +128,8 @@ impl Servers {
             slots,
             pdc_by_dns: Mutex::default(),
             pdc_fault: Mutex::default(),
+            unreadable: Mutex::default(),
+            uncounted: Mutex::default(),
             changed: Notify::new(),
             requests: Semaphore::new(REQUESTS_MAX),
         })
@@ -180,19 +190,17 @@ impl Servers {
         }
     }
 
-    /// Binds at the first server that can be reached. The password is sent only once, whatever the response.
-    pub(crate) async fn bind(&self, dn: &str, password: &[u8]) -> Result<Outcome, SourceFault> {
-        for slot in self.slots.iter().filter(|slot| slot.check_not_skipped().is_ok()) {
-            let deadline = Instant::now() + SERVER_TIMEOUT;
-            let Ok(mut connection) = self.note(slot, self.connect(slot, deadline).await) else { continue };
-            let outcome = until(deadline, connection.bind(dn, password)).await;
-            let outcome = outcome.and_then(|outcome| match crate::login::interpret(&outcome) {
-                Some(_) => Ok(outcome),
-                None => Err(LdapError::Refused(outcome)),
-            });
-            return self.note(slot, outcome.map_err(|error| self.fault(&slot.server, Step::Password, &error)));
-        }
-        Err(self.no_server())
+    /// Sends a password to one server; `None` if it cannot be reached, so that nothing was sent.
+    pub(crate) async fn bind_at(&self, slot: &Slot, dn: &str, password: &[u8]) -> Option<Result<Outcome, SourceFault>> {
+        slot.check_not_skipped().ok()?;
+        let deadline = Instant::now() + SERVER_TIMEOUT;
+        let mut connection = self.note(slot, self.connect(slot, deadline).await).ok()?;
+        let outcome = until(deadline, connection.bind(dn, password)).await;
+        let outcome = outcome.and_then(|outcome| match crate::login::interpret(&outcome) {
+            Some(_) => Ok(outcome),
+            None => Err(LdapError::Refused(outcome)),
+        });
+        Some(self.note(slot, outcome.map_err(|error| self.fault(&slot.server, Step::Password, &error))))
     }
 
     /// A connection of its own to the first server that responds.
@@ -262,7 +270,20 @@ impl Servers {
         result
     }
 
-    fn no_server(&self) -> SourceFault {
+    /// Records whether an attribute of a user can be read. A fault lasts until the same user's can.
+    pub(crate) fn note_unreadable(&self, attribute: &'static str, id: &EntryId, fault: Option<SourceFault>) {
+        let mut unreadable = self.unreadable.lock();
+        let is_changed = match (unreadable.get(attribute), fault) {
+            (None, Some(fault)) => unreadable.insert(attribute, (id.clone(), fault)).is_none(),
+            (Some((known, _)), None) if known == id => unreadable.remove(attribute).is_some(),
+            _ => false,
+        };
+        if is_changed {
+            self.changed.notify_one();
+        }
+    }
+
+    pub(crate) fn no_server(&self) -> SourceFault {
         self.outage().unwrap_or_else(|| SourceFault::new(Step::Tls, "no server has responded", "try again"))
     }
 }
@@ -279,6 +300,9 @@ async fn read_domain(connection: &mut Connection, kind: SourceKind) -> Result<Do
         Domain { dn, configuration: root.get("configurationNamingContext").unwrap_or_default(), ..Domain::default() };
     if kind != SourceKind::ActiveDirectory {
         return Ok(domain);
+    }
+    if domain.dn.is_empty() {
+        return Err(Malformed("the server names no domain; if it is no domain controller, use --kind ldap").into());
     }
     let attributes = [&LockoutPolicy::OF_DOMAIN[..], &["fSMORoleOwner"]].concat();
     let entry = connection.search(&Search::entry(&domain.dn, &attributes)).await?.pop().unwrap_or_default();

@@ -13,6 +13,7 @@ use securanet_gateway::{
     },
     source::{
         BindOutcome, FoundUser, KnownSources, LoginEntry, Publication, Response, SourceClient, SourceFault, TestStep,
+        UserAccess,
     },
     store::BoxFuture,
 };
@@ -144,8 +145,26 @@ impl SourceClient for Ldap {
         Box::pin(async move {
             let servers = self.servers(source)?;
             let _request = servers.requests.acquire().await;
-            servers.check_password(dn, password).await
+            servers.bind(dn, password).await
         })
+    }
+
+    fn bind_entry<'a>(
+        &'a self,
+        source: &'a Source,
+        id: &'a EntryId,
+        entry: &'a LoginEntry,
+        password: &'a [u8],
+    ) -> Response<'a, BindOutcome> {
+        Box::pin(async move {
+            let servers = self.servers(source)?;
+            let _request = servers.requests.acquire().await;
+            servers.check_password(id, entry, password).await
+        })
+    }
+
+    fn user_access<'a>(&'a self, source: &'a Source, ids: &'a [EntryId]) -> Response<'a, Vec<UserAccess>> {
+        Box::pin(async move { self.servers(source)?.user_access(ids).await })
     }
 
     fn checks_passwords<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, bool> {

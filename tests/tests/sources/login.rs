@@ -1,6 +1,6 @@
 //! Logins with the password of a source.
 
-use std::{fs, time::Instant};
+use std::{fs, net::TcpStream, time::Instant};
 
 use anyhow::ensure;
 use securanet_tests::{
@@ -218,7 +218,11 @@ fn wrong_passwords_at_three_gateways_lock_no_account() {
         let ports = nodes.each_ref().map(|node| node.port("imaps").to_string()).join(",");
         let flood = |names: &str, passwords: &str, count: &str| {
             let responses = must(program("python3", &["-c", FLOOD, &ports, names, passwords, count]), "")?;
-            ensure!(responses.contains(REFUSED) && !responses.contains("OK"), "{responses}");
+            // Passwords that are withheld get "try later".
+            ensure!(
+                [REFUSED, LATER].iter().any(|no| responses.contains(no)) && !responses.contains("OK"),
+                "{responses}"
+            );
             Ok(())
         };
         // With several names, the login slow-down lets them all through.
@@ -294,5 +298,97 @@ fn secured_account_is_refused_until_its_windows_password_changes() {
         expect_login(&server, &user(1), WINDOWS_PASSWORD, REFUSED)?;
         controller.set_password(&user_dn(1), "Next.Pa55")?;
         expect_login(&server, &user(1), "Next.Pa55", "OK")
+    });
+}
+
+/// Logs in with each protocol in Windows-1252. `$IMAP` and the like are ports.
+const OLD_CLIENTS: &str = r#"
+import base64, http.client, os, socket, ssl
+name, password = "CORP\\jörg".encode("cp1252"), "Grüße€.1".encode("cp1252")
+context = ssl._create_unverified_context()
+def check(listener, lines, expected):
+    stream = socket.create_connection(("127.0.0.1", int(os.environ[listener])), 60).makefile("rwb")
+    stream.readline()
+    for line in lines:
+        stream.write(line + b"\r\n")
+        stream.flush()
+        while (reply := stream.readline()).startswith((b"250-", b"* ")):
+            pass
+    assert reply.startswith(expected), (lines, reply)
+check("IMAP", [b"a LOGIN %s %s" % (name, password)], b"a OK")
+check("IMAP", [b'a LOGIN "%s" "%s"' % (name, password)], b"a OK")
+check("POP3", [b"USER " + name, b"PASS " + password], b"+OK")
+check("SUBMISSION", [b"EHLO pc", b"AUTH LOGIN", base64.b64encode(name), base64.b64encode(password)], b"235")
+check("SUBMISSION", [b"EHLO pc", b"AUTH PLAIN " + base64.b64encode(b"\0%s\0%s" % (name, password))], b"235")
+web = http.client.HTTPSConnection("127.0.0.1", int(os.environ["HTTPS"]), context=context)
+web.request("PROPFIND", "/dav/", headers={"Depth": "0", "Authorization": b"Basic " + base64.b64encode(name + b":" + password)})
+assert (status := web.getresponse().status) == 207, status
+def element(tag, content):
+    return bytes([tag, len(content)]) + content
+ldap = context.wrap_socket(socket.create_connection(("127.0.0.1", int(os.environ["LDAPS"])), 60))
+ldap.sendall(element(0x30, b"\2\1\1" + element(0x60, b"\2\1\3" + element(4, name) + element(0x80, password))))
+assert b"\x0a\x01\x00" in (result := ldap.recv(999)), result
+"#;
+
+#[test]
+fn old_clients_log_in_and_forbidden_passwords_are_not_sent() {
+    with_directories(|| {
+        let controller = Directory::controller()?;
+        controller.set(&user_dn(1), &[("sAMAccountName", "jörg")])?;
+        controller.set_password(&user_dn(1), "Grüße€.1")?;
+        let server = single(&controller, securanet_tests::contacts::options(), &[1, 2])?;
+        let mut clients = program("python3", &["-c", OLD_CLIENTS]);
+        for listener in ["imap", "pop3", "submission", "https", "ldaps"] {
+            clients.env(listener.to_uppercase(), server.port(listener).to_string());
+        }
+        must(clients, "")?;
+
+        server.cli(&["policy", "set", "protection.require_app_password", "true"], "")?;
+        securanet_tests::real_ports::wait("the policy applies", || {
+            Ok(submission(&server, &user(1), "Grüße€.1")?.1.starts_with("535"))
+        })?;
+        expect_login(&server, &user(2), "wrong", REFUSED)?;
+        expect_login(&server, &user(2), WINDOWS_PASSWORD, REFUSED)?;
+        ensure!(metric(&server, "securanet_source_logins_total")? == 1.0 && controller.failures(2)? == 0);
+        Ok(())
+    });
+}
+
+/// Starts TLS servers with a fault each, on the ports from 6361 on. They end with the namespace.
+const OLD_SERVERS: &str = r#"
+set -eu
+cd "$1"
+openssl req -x509 -newkey rsa:2048 -nodes -keyout old.key -out old.pem -subj /CN=CA -addext subjectAltName=IP:127.0.0.1
+for digest in sha1 sha256; do
+    openssl req -new -key old.key -subj /CN=dc | openssl x509 -req -$digest -CA old.pem -CAkey old.key -out $digest.pem \
+        -extfile <(echo subjectAltName=IP:127.0.0.1)
+done
+serve() { setsid openssl s_server -www -key old.key -accept "127.0.0.1:$@" </dev/null >/dev/null 2>&1 & }
+serve 6361 -cert sha1.pem -cipher DEFAULT@SECLEVEL=0
+serve 6362 -cert old.pem
+serve 6363 -cert sha256.pem -tls1_2 -cipher AES128-SHA
+serve 6364 -cert sha256.pem -tls1 -cipher DEFAULT@SECLEVEL=0
+"#;
+
+#[test]
+fn each_tls_error_names_its_own_remedy() {
+    with_directories(|| {
+        let server = Server::start(&[])?;
+        let folder = server.folder().display().to_string();
+        must(program("bash", &["-c", OLD_SERVERS, "bash", &folder]), "")?;
+        securanet_tests::real_ports::wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        for (port, expected) in [
+            (6361, "let the CA sign with SHA-256"),
+            (6362, "presents a CA certificate as its own"),
+            (6363, "there is no common cipher suite or TLS version"),
+            (6364, "there is no common cipher suite or TLS version"),
+        ] {
+            securanet_tests::real_ports::wait("it listens", || Ok(TcpStream::connect(("127.0.0.1", port)).is_ok()))?;
+            let line =
+                format!("source add old --kind ad --reader r --authority {folder}/old.pem --server 127.0.0.1:{port}");
+            let error = failure(&server, &line.split(' ').collect::<Vec<_>>(), WINDOWS_PASSWORD)?;
+            ensure!(error.contains(expected) && !error.contains("--authority"), "{port}: {error}");
+        }
+        Ok(())
     });
 }

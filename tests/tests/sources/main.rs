@@ -9,3 +9,4 @@ mod login;
 mod outage;
 mod postfix;
 mod sync;
+mod withdrawal;

@@ -100,11 +100,11 @@ fn failed_attempts_are_counted_at_the_pdc_emulator_that_dns_names() {
         (1..=4).try_for_each(|number| link(&server, number))?;
         expect_login(&server, &user(1), WINDOWS_PASSWORD, "OK")?;
         (0..4).try_for_each(|number| pdc.accepts(&user(2), &format!("wrong {number}")).map(drop))?;
-        expect_login(&server, &user(2), "another", REFUSED)?;
+        expect_login(&server, &user(2), "another", LATER)?;
         ensure!(other.failures(2)? == 0, "the last attempt was used");
         // A fine-grained policy has a lower threshold than the domain.
         (0..2).try_for_each(|number| pdc.accepts(&user(4), &format!("wrong {number}")).map(drop))?;
-        expect_login(&server, &user(4), "another", REFUSED)?;
+        expect_login(&server, &user(4), "another", LATER)?;
         ensure!(other.failures(4)? == 0, "the last attempt was used");
 
         pdc.signal("KILL")?;
@@ -116,5 +116,26 @@ fn failed_attempts_are_counted_at_the_pdc_emulator_that_dns_names() {
             other.failures(3)? == 0 && metric(&server, "securanet_source_logins_total{outcome=\"accepted\"}")? == 1.0
         );
         wait("the fault is shown", || Ok(problems(&server)?.concat().contains("the PDC emulator does not respond")))
+    });
+}
+
+#[test]
+fn changes_that_have_not_replicated_refuse_no_correct_password() {
+    with_directories(|| {
+        let pdc = Directory::controller()?;
+        let (other, server) = (pdc.join()?, Server::start(&[])?);
+        add_source(&server, &pdc, "--server 127.0.0.14 --server 127.0.0.1")?;
+        (1..=3).try_for_each(|number| link(&server, number))?;
+        for (controller, number) in [(&pdc, 1), (&other, 2)] {
+            controller.modify(&format!(
+                "dn: {}\nchangetype: modrdn\nnewrdn: CN=Moved {number}\ndeleteoldrdn: 1\nnewsuperior: OU=Company,{DOMAIN_DN}\n",
+                user_dn(number)
+            ))?;
+            expect_login(&server, &user(number), WINDOWS_PASSWORD, "OK")?;
+        }
+        pdc.set_password(&user_dn(3), "Next.Pa55")?;
+        expect_login(&server, &user(3), "Next.Pa55", "OK")?;
+        ensure!(other.failures(3)? == 0 && other.accepts(&user_dn(1), WINDOWS_PASSWORD)?, "nothing has replicated");
+        Ok(())
     });
 }

@@ -74,6 +74,10 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, ApiError> {
     let account = accounts::find(&api, &address).await?;
     let link = of(&api, &account).await?.ok_or_else(|| ApiError::not_found(format!("link of {}", account.address)))?;
+    let source = super::find(&api, link.source.as_str()).await?;
+    let entries = api.client.source_entries(&source.name).await?;
+    let entries: Vec<_> = entries.into_iter().filter(|entry| entry.id == link.entry).collect();
+    super::leavers::remove_app_passwords(&api, &source, &entries).await?;
     change(&api, SourceCommand::Release(link.source, link.entry).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,6 +1,7 @@
 //! Sources: Active Directory and LDAP servers that check passwords and provide accounts. No response contains the password
 //! of a service account.
 
+mod leavers;
 pub(crate) mod links;
 pub(crate) mod operations;
 pub(crate) mod problems;
@@ -122,9 +123,12 @@ pub(crate) async fn remove(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
 ) -> Result<StatusCode, ApiError> {
-    let name = find(&api, &name).await?.name;
+    let source = find(&api, &name).await?;
+    let name = source.name.clone();
     change(&api, SourceCommand::StopSync(name.clone()).into()).await?;
-    for entries in api.client.source_entries(&name).await?.chunks(RELEASES_PER_REQUEST) {
+    let entries = api.client.source_entries(&name).await?;
+    leavers::remove_app_passwords(&api, &source, &entries).await?;
+    for entries in entries.chunks(RELEASES_PER_REQUEST) {
         let releases = entries
             .iter()
             .map(|entry| Command::Directory(SourceCommand::Release(name.clone(), entry.id.clone()).into()));

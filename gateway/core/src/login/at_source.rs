@@ -14,9 +14,9 @@ use securanet_model::{
 use tokio::time::Instant;
 
 use super::{
-    Authenticator, LoginError,
+    Authenticator, Login, LoginError,
     authenticator::{Found, candidate},
-    linked::{LinkedLogin, SourceLogins},
+    linked::{LinkedLogin, allow},
     login_name::LoginName,
     sessions::Proof,
 };
@@ -34,33 +34,37 @@ impl Authenticator {
         else {
             return self.check_credentials(client, found, name, password).await;
         };
+        let known = logins.sources.known.current().await?;
+        let source = known.get(&link.source).ok_or(LoginError::SourceUnavailable)?;
+        let account = &credentials.account;
         let proof = if is_app_password(credentials, password) {
-            self.check_credentials(client, found, name, password).await?
+            let proof = self.check_credentials(client, found, name, password).await?;
+            if proof.is_some() && link.state == UserState::Enabled {
+                allow(logins.access.check(source, account.id, link).await)?;
+            }
+            proof
+        } else if self.requires_app_password(account).await {
+            // Right or wrong, it is refused, and at the source it could only use up an attempt.
+            let reason = "policy protection.require_app_password forbids the main password";
+            tracing::info!(account = %account.address, reason, "password refused without a check");
+            None
         } else {
-            self.check_at_source(logins, (credentials, link), client, password).await?
+            let set_after = super::in_time(self.client().restrictions(account)).await?.source_password_after;
+            let login = LinkedLogin { authenticator: self, logins, source, account, link, client, password, set_after };
+            match login.check().await {
+                Ok(()) => Some(Proof::Password),
+                Err(LoginError::Refused) => None,
+                Err(error) => return Err(error),
+            }
         };
         if proof.is_some() && link.state != UserState::Enabled { Err(LoginError::Disabled) } else { Ok(proof) }
     }
 
-    async fn check_at_source(
-        &self,
-        logins: &SourceLogins,
-        (credentials, link): (&Credentials, &Link),
-        client: Option<IpAddr>,
-        password: &[u8],
-    ) -> Result<Option<Proof>, LoginError> {
-        let known = logins.sources.known.current().await?;
-        let source = known.get(&link.source).ok_or(LoginError::SourceUnavailable)?;
-        let account = &credentials.account;
-        let set_after = super::in_time(self.client().restrictions(account)).await?.source_password_after;
-        match (LinkedLogin { authenticator: self, logins, source, account, link, client, password, set_after })
-            .check()
-            .await
-        {
-            Ok(()) => Ok(Some(Proof::Password)),
-            Err(LoginError::Refused) => Ok(None),
-            Err(error) => Err(error),
-        }
+    /// Lets the session of a linked account end when the source withdraws the access of its user.
+    pub(super) fn watch_access(&self, login: Login, link: Option<&Link>) -> Login {
+        let withdrawal =
+            self.source_logins().zip(link).map(|(logins, link)| logins.access.watch(login.account.id, link));
+        Login { withdrawal, ..login }
     }
 
     /// The error that the client gets for a failed login, at the time at which it gets it.

@@ -20,8 +20,11 @@ use tokio::{
 };
 
 use super::{
-    Login, LoginError, Mechanism, SaslContext, ask,
+    Login, LoginError, Mechanism, SaslContext,
+    access::AccessWatch,
+    ask,
     credential_cache::{CredentialCache, Tag},
+    encoding,
     exchange::Exchange,
     hasher::Hasher,
     in_time,
@@ -64,7 +67,7 @@ pub struct Authenticator {
     pub(super) logins: Arc<OpenSessions>,
     /// The directory's change counter.
     pub(super) directory: watch::Receiver<u64>,
-    /// The task that ends sessions; it ends with the last clone.
+    /// The tasks that end sessions; they end with the last clone.
     pub(super) _watcher: Arc<JoinSet<()>>,
     pub(super) source_logins: Option<Arc<SourceLogins>>,
     pub(super) protection: Option<(Arc<Protection>, Service)>,
@@ -115,11 +118,19 @@ impl Authenticator {
             logins.clone(),
             Arc::downgrade(&credential_cache),
         ));
+        let hasher = Arc::new(Hasher::new().map_err(internal)?);
+        let source_logins = sources.map(|sources| {
+            let access = AccessWatch::new(client.clone(), sources.clone(), hasher.unmatchable().to_owned());
+            Arc::new(SourceLogins::new(sources, access))
+        });
+        if let Some(logins) = source_logins.clone() {
+            watcher.spawn(async move { logins.access.run().await });
+        }
         Ok(Arc::new(Self {
-            source_logins: sources.map(SourceLogins::new).map(Arc::new),
+            source_logins,
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>().map_err(internal)?),
             cluster: Arc::default(),
-            hasher: Arc::new(Hasher::new().map_err(internal)?),
+            hasher,
             credential_cache,
             wrong_passwords: Arc::new(Cache::new(WRONG_PASSWORDS_MAX)),
             throttle: Arc::new(Throttle::new()),
@@ -133,7 +144,7 @@ impl Authenticator {
     }
 
     /// Checks a user name and a password, as sent with USER and PASS, LOGIN and PLAIN. Delayed after failed attempts
-    /// from this address or for this account.
+    /// from this address or for this account. The password is read by [`encoding::text`].
     ///
     /// # Errors
     /// [`LoginError`]
@@ -171,6 +182,8 @@ impl Authenticator {
         password: &[u8],
         peer: IpAddr,
     ) -> Result<Login, LoginError> {
+        let password = zeroize::Zeroizing::new(encoding::text(password).into_owned());
+        let password = password.as_bytes();
         let name = LoginName::parse(user);
         let attempt = self.begin(name.as_ref(), user, peer).await?;
         let began = Instant::now();
@@ -191,7 +204,10 @@ impl Authenticator {
             (Some(credentials), Ok(Some(proof))) if found.may_act_as(credentials, authzid) => {
                 let app_password = app_password_id(credentials, password).filter(|_| proof == Proof::AppPassword);
                 match self.check_restrictions(&credentials.account, app_password).await {
-                    Ok(expires) => return self.admit(permit, (credentials, found.seen), (proof, expires)),
+                    Ok(expires) => {
+                        let login = self.admit(permit, (credentials, found.seen), (proof, expires))?;
+                        return Ok(self.watch_access(login, found.link.as_ref()));
+                    }
                     Err(error) => error,
                 }
             }
@@ -334,7 +350,13 @@ impl Authenticator {
         }
         let place = AccountLocation::of(account);
         let session = self.logins.open(account, proof, seen).ok_or(LoginError::TooManySessions)?;
-        Ok(Login { account: Arc::new(account.clone()), place, session: Arc::new(session), expires: None })
+        Ok(Login {
+            account: Arc::new(account.clone()),
+            place,
+            session: Arc::new(session),
+            expires: None,
+            withdrawal: None,
+        })
     }
 
     pub(super) fn tag(&self, what: &[u8], parts: &[&[u8]]) -> Tag {

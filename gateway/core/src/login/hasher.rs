@@ -86,6 +86,11 @@ impl Hasher {
         share.cell.get_or_try_init(|| self.compute(client, phc.to_owned(), password.to_owned())).await.copied()
     }
 
+    /// A PHC string that no password matches.
+    pub(super) fn unmatchable(&self) -> &str {
+        &self.unmatchable
+    }
+
     fn share(&self, tag: Tag) -> Share<'_> {
         let cell = self.under_way.lock().entry(tag).or_default().clone();
         Share { hasher: self, tag, cell }

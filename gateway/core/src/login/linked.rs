@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Authenticator, LoginError,
+    access::{self, AccessWatch},
     credential_cache::Tag,
     lockout::{self, Comparison, Decision},
     password::PASSWORD_BYTES_MAX,
@@ -28,7 +29,7 @@ use crate::{
     clock,
     keyed_semaphore::KeyedSemaphore,
     metric,
-    source::{BindOutcome, LoginEntry, Sources},
+    source::{BindOutcome, LoginEntry, Sources, UserAccess},
 };
 
 /// Wrong passwords that are remembered, about 10 MB.
@@ -48,6 +49,7 @@ const TURN_PATIENCE: Duration = Duration::from_secs(20);
 /// The state of a gateway for logins at sources.
 pub(super) struct SourceLogins {
     pub(super) sources: Sources,
+    pub(super) access: AccessWatch,
     gateway: WorkerId,
     turns: KeyedSemaphore<AccountId>,
     /// Tags of wrong passwords, and until when they count.
@@ -57,10 +59,33 @@ pub(super) struct SourceLogins {
 }
 
 impl SourceLogins {
-    pub(super) fn new(sources: Sources) -> Self {
+    pub(super) fn new(sources: Sources, access: AccessWatch) -> Self {
         let (gateway, turns) = (WorkerId(*request_id().bytes()), KeyedSemaphore::new(1));
         let (wrong, reported) = (Cache::new(WRONG_PASSWORDS_MAX), Cache::new(WRONG_PASSWORDS_MAX));
-        Self { sources, gateway, turns, wrong, reported }
+        Self { sources, access, gateway, turns, wrong, reported }
+    }
+}
+
+/// Whether a user with a correct password logs in.
+pub(super) const fn allow(access: UserAccess) -> Result<(), LoginError> {
+    match access {
+        UserAccess::Granted => Ok(()),
+        UserAccess::Disabled | UserAccess::Missing => Err(LoginError::Disabled),
+        UserAccess::Unreadable => Err(LoginError::SourceUnavailable),
+    }
+}
+
+/// Why the source has not accepted a password.
+enum Failure {
+    /// The cached verifier decides.
+    NoResponse,
+    /// The client gets this, whatever the cached verifier says.
+    Decided(LoginError),
+}
+
+impl From<LoginError> for Failure {
+    fn from(error: LoginError) -> Self {
+        Self::Decided(error)
     }
 }
 
@@ -73,7 +98,7 @@ pub(super) struct LinkedLogin<'a> {
     pub(super) link: &'a Link,
     /// The client's address, unless many users share it.
     pub(super) client: Option<IpAddr>,
-    /// The password as it was typed.
+    /// The password as it was typed, in UTF-8.
     pub(super) password: &'a [u8],
     /// After `account secure`: only a password that was set later is accepted.
     pub(super) set_after: Option<UnixMillis>,
@@ -89,11 +114,17 @@ impl LinkedLogin<'_> {
         let (cache, account) = (self.authenticator.credential_cache(), self.account);
         let tag = self.tag(b"source password", account.credential_version);
         let is_remembered = || cache.contains(account.id, account.credential_version, &tag, Instant::now());
-        let _turn = if is_remembered() { None } else { self.await_turn().await? };
-        if is_remembered() {
+        let mut turn = if is_remembered() { None } else { self.await_turn().await? };
+        if is_remembered() && self.access().await == UserAccess::Granted {
             metric::login_remembered();
             return Ok(());
         }
+        if turn.is_none() {
+            // Without access, the source gets a remembered password again and gives the reason.
+            turn = self.await_turn().await?;
+        }
+        let _turn = turn;
+        let began = Instant::now();
         let outcome = match self.logins.sources.client.login_entry(self.source, &self.link.entry).await {
             Ok(Some(entry)) if self.set_after.is_some_and(|after| entry.password_set <= after) => {
                 return Err(LoginError::Refused);
@@ -102,29 +133,40 @@ impl LinkedLogin<'_> {
             Ok(None) if self.link.state == UserState::Missing => return Err(LoginError::Refused),
             // The user may be deleted, or the service account may have lost a permission: neither login nor refusal.
             Ok(None) => return Err(LoginError::SourceUnavailable),
-            Err(_) => Err(LoginError::SourceUnavailable),
+            Err(_) => Err(Failure::NoResponse),
         };
         match outcome {
             Ok(()) => {
                 cache.insert(account.id, account.credential_version, tag, Instant::now());
+                self.logins.access.accepted(account.id, self.link, began);
                 Ok(())
             }
-            Err(LoginError::SourceUnavailable) if self.matches_valid_verifier().await? => {
+            Err(Failure::NoResponse) if self.matches_valid_verifier().await? => {
+                allow(self.access().await)?;
                 metric::source_login("cached");
                 Ok(())
             }
-            Err(error) => Err(error),
+            Err(Failure::NoResponse) => Err(LoginError::SourceUnavailable),
+            Err(Failure::Decided(error)) => Err(error),
         }
+    }
+
+    async fn access(&self) -> UserAccess {
+        self.logins.access.check(self.source, self.account.id, self.link).await
+    }
+
+    fn cached(&self) -> Option<&CachedVerifier> {
+        access::verifier(self.link)
     }
 
     async fn await_turn(&self) -> Result<Option<tokio::sync::OwnedSemaphorePermit>, StoreError> {
         timeout(TURN_PATIENCE, self.logins.turns.acquire(self.account.id)).await.map_err(|_| StoreError::Busy)
     }
 
-    async fn ask_source(&self, entry: LoginEntry) -> Result<(), LoginError> {
+    async fn ask_source(&self, entry: LoginEntry) -> Result<(), Failure> {
         if self.logins.wrong.get(&self.wrong_tag(&entry)).is_some_and(|until| Instant::now() < until) {
             metric::source_login("repeated");
-            return Err(LoginError::Refused);
+            return Err(LoginError::Refused.into());
         }
         let matches = self.matches_verifier().await?;
         if self.decide(&entry, matches) != Decision::SendInTurn {
@@ -137,13 +179,14 @@ impl LinkedLogin<'_> {
         outcome
     }
 
-    async fn entry(&self) -> Result<LoginEntry, LoginError> {
+    async fn entry(&self) -> Result<LoginEntry, Failure> {
         let entry = self.logins.sources.client.login_entry(self.source, &self.link.entry).await;
-        entry.ok().flatten().ok_or(LoginError::SourceUnavailable)
+        // A password that needs a turn is not that of a current verifier.
+        entry.ok().flatten().ok_or(Failure::Decided(LoginError::SourceUnavailable))
     }
 
     fn decide(&self, entry: &LoginEntry, matches: bool) -> Decision {
-        lockout::decide(entry.attempts_left, Comparison::new(self.link.cached.as_ref(), matches, entry))
+        lockout::decide(entry.attempts_left, Comparison::new(self.cached(), matches, entry))
     }
 
     async fn claim(&self) -> Result<(), LoginError> {
@@ -158,29 +201,38 @@ impl LinkedLogin<'_> {
     }
 
     /// Sends the password unless that could lock the account.
-    async fn send(&self, entry: &LoginEntry, matches: bool) -> Result<(), LoginError> {
+    async fn send(&self, entry: &LoginEntry, matches: bool) -> Result<(), Failure> {
         match self.decide(entry, matches) {
             Decision::Send | Decision::SendInTurn => {}
-            Decision::Postpone => return Err(LoginError::SourceUnavailable),
-            Decision::Withhold => return Err(self.withheld()),
+            Decision::Postpone => return Err(LoginError::SourceUnavailable.into()),
+            // It may be the correct one, so the client must not discard it.
+            Decision::Withhold => return Err(self.withheld(LoginError::SourceUnavailable).into()),
+            Decision::Locked => return Err(self.withheld(LoginError::Refused).into()),
         }
-        let outcome = self.logins.sources.client.bind(self.source, &entry.dn, self.password).await;
-        let outcome = outcome.map_err(|_| LoginError::SourceUnavailable)?;
+        let client = &self.logins.sources.client;
+        let Ok(outcome) = client.bind_entry(self.source, &self.link.entry, entry, self.password).await else {
+            let is_current = Comparison::new(self.cached(), matches, entry).is_current;
+            return Err(if is_current { Failure::NoResponse } else { LoginError::SourceUnavailable.into() });
+        };
         metric::source_login(if outcome == BindOutcome::Accepted { "accepted" } else { "rejected" });
         let error = match outcome {
             BindOutcome::Accepted => {
                 self.cache_verifier(entry, matches).await;
                 return Ok(());
             }
-            BindOutcome::Locked => return Err(LoginError::Refused),
+            BindOutcome::Locked => return Err(LoginError::Refused.into()),
             BindOutcome::Wrong => self.remember_wrong(entry),
             BindOutcome::Disabled => LoginError::Disabled,
             BindOutcome::Expired => LoginError::PasswordExpired,
         };
-        if self.link.cached.is_some() && (matches || outcome != BindOutcome::Wrong) {
+        if self.cached().is_some() && (matches || outcome != BindOutcome::Wrong) {
             self.store_verifier(None).await;
         }
-        Err(error)
+        if outcome == BindOutcome::Disabled {
+            // Stores the withdrawal, unless it is a matter of logon hours or workstations.
+            self.access().await;
+        }
+        Err(error.into())
     }
 
     fn remember_wrong(&self, entry: &LoginEntry) -> LoginError {
@@ -189,7 +241,7 @@ impl LinkedLogin<'_> {
         LoginError::Refused
     }
 
-    fn withheld(&self) -> LoginError {
+    fn withheld(&self, error: LoginError) -> LoginError {
         metric::source_login("withheld");
         if self.logins.reported.get(&self.account.id).is_none_or(|at| at.elapsed() > WRONG_FOR) {
             self.logins.reported.insert(self.account.id, Instant::now());
@@ -200,31 +252,35 @@ impl LinkedLogin<'_> {
                  devices an app password: `securanet password app-add`"
             );
         }
-        LoginError::Refused
+        error
     }
 
     /// Whether the password matches the cached verifier. Takes the same time without one.
     async fn matches_verifier(&self) -> Result<bool, LoginError> {
-        let phc = self.link.cached.as_ref().map(|cached| cached.verifiers.argon2id.as_str());
-        let tag = self.tag(b"cached verifier", self.link.cached.as_ref().map_or(0, |cached| cached.stored.get()));
+        let phc = self.cached().map(|cached| cached.verifiers.argon2id.as_str());
+        let tag = self.tag(b"cached verifier", self.cached().map_or(0, |cached| cached.stored.get()));
         self.authenticator.hasher().matches_password(self.client, tag, phc, &self.encoded()).await
     }
 
     async fn matches_valid_verifier(&self) -> Result<bool, LoginError> {
         let (matches, lifetime_millis) = (self.matches_verifier().await?, self.verifier_lifetime_millis().await?);
         let is_valid = |cached: &CachedVerifier| clock::now().millis_since(cached.stored) < lifetime_millis;
-        Ok(matches && self.link.cached.as_ref().is_some_and(is_valid))
+        Ok(matches && self.cached().is_some_and(is_valid))
     }
 
     async fn verifier_lifetime_millis(&self) -> Result<u64, StoreError> {
         let policy = self.authenticator.client().policy(CACHED_VERIFIER_LIFETIME, Scope::Account(self.account.id));
         let hours = timeout(WRITE_TIMEOUT, policy).await.map_err(|_| StoreError::Busy)??;
-        Ok(hours.parse::<u64>().unwrap_or(0) * 3_600_000)
+        let invalid = |_| StoreError::Internal(format!("policy {CACHED_VERIFIER_LIFETIME} is {hours:?}"));
+        Ok(hours.parse::<u64>().map_err(invalid)?.saturating_mul(3_600_000))
     }
 
     /// A failure leaves the verifier as it is, and the next login at the source tries again.
     async fn cache_verifier(&self, entry: &LoginEntry, matches: bool) {
-        let (cached, now) = (self.link.cached.as_ref(), clock::now());
+        let (cached, now) = (self.cached(), clock::now());
+        if access::is_withdrawal_stored(self.link) {
+            self.store_verifier(None).await;
+        }
         let Ok(lifetime_millis) = self.verifier_lifetime_millis().await else { return };
         if lifetime_millis == 0 {
             if cached.is_some() {
@@ -258,7 +314,7 @@ impl LinkedLogin<'_> {
         Ok(!matches!(reply.map_err(|_| StoreError::Busy)??, DirectoryReply::Refused(_)))
     }
 
-    /// The password as text for argon2id; it need not be UTF-8.
+    /// The password as text for argon2id.
     fn encoded(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE64_STANDARD.encode(self.password))
     }

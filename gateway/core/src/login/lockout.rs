@@ -37,6 +37,8 @@ pub(super) enum Decision {
     SendInTurn,
     /// It is not sent, because too few attempts are left.
     Withhold,
+    /// It is not sent, because the account is locked already.
+    Locked,
     /// It is not sent, because the attempts cannot be counted now.
     Postpone,
 }
@@ -46,7 +48,7 @@ pub(super) const fn decide(attempts_left: AttemptsLeft, password: Comparison) ->
         AttemptsLeft::Unlimited => Decision::Send,
         AttemptsLeft::Unknown if password.matches => Decision::Send,
         AttemptsLeft::Unknown => Decision::Postpone,
-        AttemptsLeft::Known(0) => Decision::Withhold,
+        AttemptsLeft::Known(0) => Decision::Locked,
         AttemptsLeft::Known(_) if password.matches && password.is_current => Decision::Send,
         AttemptsLeft::Known(left) if left > ATTEMPTS_GUARDED => Decision::SendInTurn,
         // The last attempt is reserved for the user's own Windows logon.
@@ -84,7 +86,7 @@ mod tests {
             (Known(3), [Send, SendInTurn, SendInTurn, SendInTurn]),
             (Known(2), [Send, Withhold, SendInTurn, SendInTurn]),
             (Known(1), [Send, Withhold, Withhold, Withhold]),
-            (Known(0), [Withhold, Withhold, Withhold, Withhold]),
+            (Known(0), [Locked, Locked, Locked, Locked]),
             (Unknown, [Send, Postpone, Send, Postpone]),
         ] {
             let decided = passwords.map(|(matches, is_current)| decide(left, Comparison { matches, is_current }));

@@ -69,6 +69,12 @@ impl Authenticator {
         permit.guard.into_iter().for_each(LoginGuard::failed);
     }
 
+    /// Whether policy forbids the main password of an account.
+    pub(super) async fn requires_app_password(&self, account: &Account) -> bool {
+        let Some((protection, _)) = &self.protection else { return false };
+        protection.settings().await.value(&REQUIRE_APP_PASSWORD, Scopes::of(account.id, account.domain)) == "true"
+    }
+
     /// When a correct password expires. One that a restriction forbids is refused like a wrong one.
     pub(super) async fn check_restrictions(
         &self,
@@ -78,9 +84,8 @@ impl Authenticator {
         let Some((protection, service)) = &self.protection else { return Ok(None) };
         let (restrictions, now) = (in_time(self.client().restrictions(account)).await?, clock::now());
         let rule = app_password.map(|id| restrictions.app_password(id)).unwrap_or_default();
-        let scopes = Scopes::of(account.id, account.domain);
         let reason = match app_password {
-            None if protection.settings().await.value(&REQUIRE_APP_PASSWORD, scopes) == "true" => {
+            None if self.requires_app_password(account).await => {
                 "policy protection.require_app_password forbids the main password"
             }
             _ if rule.expires.is_some_and(|expires| expires <= now) => "the app password has expired",

@@ -39,6 +39,24 @@ pub trait SourceClient: Send + Sync + 'static {
     /// Sends a password as it was typed, at most once. An empty one is wrong without a request.
     fn bind<'a>(&'a self, source: &'a Source, dn: &'a str, password: &'a [u8]) -> Response<'a, BindOutcome>;
 
+    /// Like [`Self::bind`], at a server that knows the user and the password's last change, and with the name that the user
+    /// has there. Servers differ until they have replicated.
+    fn bind_entry<'a>(
+        &'a self,
+        source: &'a Source,
+        _id: &'a EntryId,
+        entry: &'a LoginEntry,
+        password: &'a [u8],
+    ) -> Response<'a, BindOutcome> {
+        self.bind(source, &entry.dn, password)
+    }
+
+    /// For each of these users, whether the source allows logins now.
+    fn user_access<'a>(&'a self, _source: &'a Source, _ids: &'a [EntryId]) -> Response<'a, Vec<UserAccess>> {
+        let fault = SourceFault::new(Step::Settings, "this client cannot read the state of users", "use another node");
+        Box::pin(async { Err(fault) })
+    }
+
     /// Takes the same steps as [`Self::login_entry`] for a user that does not exist. Returns whether a wrong password
     /// of an existing user would be sent to the source now.
     fn checks_passwords<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, bool>;
@@ -102,6 +120,27 @@ pub struct LoginEntry {
     pub attempts_left: AttemptsLeft,
 }
 
+/// Whether a source allows a user to log in. A lockout after wrong passwords does not count: any stranger can cause it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UserAccess {
+    /// It does.
+    Granted,
+    /// The user is disabled, has expired, or was locked by an administrator.
+    Disabled,
+    /// The user is not below the search base.
+    Missing,
+    /// The source responds, but does not show the state to the service account.
+    Unreadable,
+}
+
+impl UserAccess {
+    /// Whether the source has stated that the user must not log in.
+    #[must_use]
+    pub const fn is_withdrawn(self) -> bool {
+        matches!(self, Self::Disabled | Self::Missing)
+    }
+}
+
 /// Failed attempts until a source locks an account.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AttemptsLeft {
@@ -109,7 +148,7 @@ pub enum AttemptsLeft {
     Unlimited,
     /// So many; 0: the account is locked.
     Known(u32),
-    /// The server that counts them does not respond.
+    /// The server that counts them does not respond, or does not show the count.
     Unknown,
 }
 

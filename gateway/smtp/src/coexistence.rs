@@ -2,8 +2,8 @@
 //!
 //! | condition | reply |
 //! |---|---|
-//! | list that does not accept this sender | 550 5.7.1 |
-//! | mailbox on neither side, or just moved here | 451 4.2.1 |
+//! | recipient that does not accept this sender | 550 5.7.1 |
+//! | mailbox on neither side or just moved here; group that cannot be expanded; address in conflict | 451 4.2.1 |
 //! | from Exchange, for a mailbox that the source places on Exchange | 550 5.4.6 |
 //! | from Exchange, and the source does not respond | 451 4.4.3 |
 //! | unknown here, and rejected by Exchange or sent by it | 550 5.1.1 |
@@ -18,9 +18,10 @@ use securanet_gateway::{
     client::StoreClient,
     model::{
         Address, Freshness, ReversePath, StoreError,
+        directory::Destinations,
         limits::DIRECTORY_LAG_MILLIS,
         sending::CertificateDigest,
-        source::{EntryId, RecipientRule, SourceName},
+        source::{Admission, EntryId, MailSender, RecipientRule, SourceName},
     },
     name::lookup_form,
     source::Sources,
@@ -39,23 +40,29 @@ const ACCEPTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 const REJECTED_FOR: Duration = Duration::from_secs(3600);
 
 /// The client that names a recipient.
-#[derive(Clone, Copy)]
-pub(crate) struct Client<'a> {
-    /// The sender, if this server or Exchange has authenticated it.
-    sender: Option<&'a Address>,
+pub(crate) struct Client {
+    sender: MailSender,
     is_exchange: bool,
 }
 
-impl<'a> Client<'a> {
-    pub(crate) fn new(mail: &'a MailFrom, submitter: Option<&'a Submitter>, is_exchange: bool) -> Self {
-        let sender = match (submitter, &mail.sender) {
-            (Some(submitter), _) => Some(submitter.address()),
-            // Exchange applies the restrictions of its groups to mail from outside itself.
-            (None, ReversePath::Address(sender)) if is_exchange => Some(sender),
-            (None, _) => None,
+impl Client {
+    pub(crate) fn new(mail: &MailFrom, submitter: Option<&Submitter>, is_exchange: bool) -> Self {
+        let address = match (submitter, &mail.sender) {
+            (Some(submitter), _) => Some(submitter.address().clone()),
+            (None, ReversePath::Address(sender)) => Some(sender.clone()),
+            (None, ReversePath::Null | ReversePath::Literal(_)) => None,
         };
-        Self { sender, is_exchange }
+        // Exchange applies the restrictions of its recipients to mail from outside itself.
+        Self { sender: MailSender { address, is_authenticated: submitter.is_some() || is_exchange }, is_exchange }
     }
+}
+
+/// What becomes of a recipient.
+pub(crate) enum Decision {
+    Accept,
+    /// Some recipients behind the address do not accept the sender; these are the others.
+    AcceptFor(Destinations),
+    Refuse(Reply),
 }
 
 /// The rules of one listener.
@@ -86,25 +93,43 @@ impl Coexistence {
         self.sources.known.last().sources.iter().any(|source| source.exchange.is_client(peer, certificate))
     }
 
-    /// The reply that refuses a local address, if any.
-    pub(crate) async fn refusal(&self, address: &Address, client: Client<'_>) -> Result<Option<Reply>, StoreError> {
-        if self.sources.known.current().await?.sources.is_empty() {
-            return Ok(None);
-        }
+    /// Whether there is any source, after the last change of the directory.
+    pub(crate) async fn has_sources(&self) -> Result<bool, StoreError> {
+        Ok(!self.sources.known.current().await?.sources.is_empty())
+    }
+
+    /// Decides about a local address.
+    pub(crate) async fn decide(&self, address: &Address, client: &Client) -> Result<Decision, StoreError> {
         // Another spelling of a list's address must not avoid its restrictions.
         let stored = if lookup_form(address).is_some() { Some(self.store.stored_form(address).await?) } else { None };
         let address = stored.as_ref().unwrap_or(address);
-        let rule = |as_of| self.store.recipient_rule(address, client.sender, as_of);
-        let rule = match rule(Freshness::Within(DIRECTORY_LAG_MILLIS)).await? {
+        let admission = |as_of| self.store.admission(address, &client.sender, as_of);
+        let Admission { rule, remaining } = match admission(Freshness::Within(DIRECTORY_LAG_MILLIS)).await? {
             // A permanent refusal needs a current answer.
-            RecipientRule::SenderRefused => rule(Freshness::Now).await?,
-            RecipientRule::Unlisted(_) if client.is_exchange => rule(Freshness::Now).await?,
+            Admission { rule: RecipientRule::SenderRefused, .. } | Admission { remaining: Some(_), .. } => {
+                admission(Freshness::Now).await?
+            }
+            Admission { rule: RecipientRule::Unlisted(_), .. } if client.is_exchange => {
+                admission(Freshness::Now).await?
+            }
             near => near,
         };
-        Ok(match rule {
+        Ok(match self.refusal(address, rule, client).await {
+            Some(reply) => Decision::Refuse(reply),
+            None => remaining.map_or(Decision::Accept, Decision::AcceptFor),
+        })
+    }
+
+    /// Whether no recipient behind an accepted address is left out.
+    pub(crate) async fn is_accepted_by_all(&self, address: &Address, client: &Client) -> Result<bool, StoreError> {
+        Ok(!self.has_sources().await? || matches!(self.decide(address, client).await?, Decision::Accept))
+    }
+
+    async fn refusal(&self, address: &Address, rule: RecipientRule, client: &Client) -> Option<Reply> {
+        match rule {
             RecipientRule::Normal => None,
             RecipientRule::SenderRefused => {
-                Some(Reply::new(550, (7, 1), "Recipient address rejected: sender may not send to this list"))
+                Some(Reply::new(550, (7, 1), "Recipient address rejected: sender may not send to this recipient"))
             }
             RecipientRule::Moving => Some(moving()),
             RecipientRule::Elsewhere(source, entry) if client.is_exchange => {
@@ -113,7 +138,7 @@ impl Coexistence {
             RecipientRule::Elsewhere(..) => None,
             RecipientRule::Unlisted(_) if client.is_exchange => Some(unknown()),
             RecipientRule::Unlisted(route) => self.verify(&route, address).await,
-        })
+        }
     }
 
     /// The directory may be a minute behind the source, so the source decides.
@@ -150,7 +175,7 @@ impl Coexistence {
 }
 
 fn moving() -> Reply {
-    Reply::new(451, (2, 1), "Mailbox is being moved, try again later")
+    Reply::new(451, (2, 1), "Mailbox is being moved or cannot be resolved, try again later")
 }
 
 fn unknown() -> Reply {

@@ -42,7 +42,7 @@ use securanet_gateway::{
 use tokio::sync::OnceCell;
 
 use crate::{
-    coexistence::{Client, Coexistence},
+    coexistence::{Client, Coexistence, Decision},
     directory_cache::DirectoryCache,
     domain_usage::{self, DomainUsages},
     envelope::Accepted,
@@ -114,9 +114,24 @@ impl Recipients {
 
     /// The DSN request as far as policy allows it: unauthenticated clients may not get success reports, from this
     /// server or from one that the mail is forwarded to. Failures are always reported.
-    pub(crate) async fn allowed_notify(&self, notify: Notify, submitter: Option<&Submitter>) -> Notify {
+    pub(crate) async fn allowed_notify(
+        &self,
+        rcpt: &RcptTo,
+        mail: &MailFrom,
+        submitter: Option<&Submitter>,
+        is_from_exchange: bool,
+    ) -> Notify {
+        let notify = rcpt.notify;
         if submitter.is_some() || !matches!(notify, Notify::On { success: true, .. }) {
             return notify;
+        }
+        // Mail with a success report is queued and resolved again, which would include the members that were left out.
+        if let (Some(exchange), ForwardPath::Address(address)) = (&self.exchange, &rcpt.recipient) {
+            let client = Client::new(mail, None, is_from_exchange);
+            if tokio::time::timeout(POLICY_TIMEOUT, exchange.is_accepted_by_all(address, &client)).await != Ok(Ok(true))
+            {
+                return notify.without_success();
+            }
         }
         let query = DirectoryQuery::Policy(SUCCESS_REPORTS_POLICY.to_owned(), Scope::Cluster);
         match tokio::time::timeout(POLICY_TIMEOUT, self.store.look_up(query)).await {
@@ -143,11 +158,18 @@ impl Recipients {
         {
             return self.srs_recipient(address, domain.tenant, mail).await;
         }
-        let resolution = self.resolve(address, submitter.is_some()).await?;
+        let mut resolution = self.resolve(address, submitter.is_some()).await?;
         if let (Some(exchange), Resolution::Local(_)) = (&self.exchange, resolution.as_ref())
-            && let Some(refusal) = exchange.refusal(address, Client::new(mail, submitter, is_from_exchange)).await?
+            && exchange.has_sources().await?
         {
-            return Ok(Err(refusal));
+            match exchange.decide(address, &Client::new(mail, submitter, is_from_exchange)).await? {
+                Decision::Accept => {}
+                Decision::AcceptFor(remaining) => {
+                    tracing::info!(recipient = %address, "members that do not accept the sender are left out");
+                    resolution = Arc::new(Resolution::Local(remaining));
+                }
+                Decision::Refuse(reply) => return Ok(Err(reply)),
+            }
         }
         match resolution.as_ref() {
             Resolution::Foreign => Ok(remote_recipient(address, submitter)),
@@ -216,7 +238,7 @@ impl Recipients {
     }
 
     /// Determines the envelope senders of forwarded mail.
-    async fn forwarded_recipients(
+    pub(crate) async fn forwarded_recipients(
         &self,
         onward: Vec<ForwardingTarget>,
         sender: &ReversePath,
@@ -231,7 +253,7 @@ impl Recipients {
         };
         let (srs, now) = (&self.cluster().await?.srs, clock::now());
         let routes = match &self.exchange {
-            Some(exchange) if exchange.exists().await? => self.store.exchange_routes(&onward).await?,
+            Some(exchange) if exchange.exists().await? => self.store.exchange_routes_for(&onward, submitted).await?,
             _ => vec![None; onward.len()],
         };
         Ok(ForwardedRecipient::all((onward, routes), sender, is_local, srs, now))

@@ -74,7 +74,8 @@ impl Command {
         match self {
             Self::Account(_, command) => command.level(),
             Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
-            Self::Contacts(..) | Self::Directory(DirectoryCommand::Source(_)) => Level::FIFTH,
+            Self::Contacts(..) => Level::FIFTH,
+            Self::Directory(DirectoryCommand::Source(command)) => command.level(),
             Self::Screening(_)
             | Self::Directory(DirectoryCommand::Protection(_))
             | Self::Outbound(OutboundCommand::AcceptWithFields(..) | OutboundCommand::HoldSender(..)) => Level::SIXTH,

@@ -5,12 +5,13 @@
 
 mod entry;
 mod request;
+mod senders;
 
 use std::{collections::BTreeMap, fmt, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{entry::*, request::*};
+pub use self::{entry::*, request::*, senders::*};
 pub use crate::nodes::SourceName;
 use crate::{
     DomainName, SiteName, UnixMillis,

@@ -1,12 +1,17 @@
 //! Typed queries about sources.
 
+use std::collections::BTreeMap;
+
 use securanet_model::{
     Address, Freshness, GroupId, StoreError,
     directory::{DirectoryAnswer, DirectoryQuery, ForwardingTarget},
     level::Level,
     limits::DIRECTORY_LAG_MILLIS,
     policy::Scope,
-    source::{RecipientRule, Source, SourceAnswer, SourceName, SourceQuery, SourceState, StoredEntry},
+    source::{
+        Admission, EntryId, MailSender, RecipientRule, SenderRules, Source, SourceAnswer, SourceName, SourceQuery,
+        SourceState, StoredEntry,
+    },
 };
 
 use crate::client::{StoreClient, unexpected};
@@ -18,6 +23,12 @@ impl StoreClient {
     #[must_use]
     pub fn supports_sources(&self) -> bool {
         self.store().level(GroupId::DIRECTORY) >= Level::FIFTH
+    }
+
+    /// Whether all stores know rules for senders and trusted routes.
+    #[must_use]
+    pub fn supports_sender_rules(&self) -> bool {
+        self.store().level(GroupId::DIRECTORY) >= Level::SEVENTH
     }
 
     /// Any query about sources.
@@ -106,15 +117,83 @@ impl StoreClient {
         }
     }
 
+    /// What applies to one sender's mail for a local address.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn admission(
+        &self,
+        address: &Address,
+        sender: &MailSender,
+        as_of: Freshness,
+    ) -> Result<Admission, StoreError> {
+        if !self.supports_sender_rules() {
+            let authenticated = sender.address.as_ref().filter(|_| sender.is_authenticated);
+            return self.recipient_rule(address, authenticated, as_of).await.map(Admission::from);
+        }
+        match self.query_source(SourceQuery::Admission(address.clone(), sender.clone()), as_of).await? {
+            SourceAnswer::Admission(admission) => Ok(admission),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// The rules for senders of all entries of a source.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn sender_rules(&self, name: &SourceName) -> Result<BTreeMap<EntryId, SenderRules>, StoreError> {
+        let mut all = BTreeMap::<EntryId, _>::new();
+        while self.supports_sender_rules() {
+            let query = SourceQuery::SenderRules(name.clone(), all.keys().next_back().cloned());
+            match self.query_source(query, Freshness::Now).await? {
+                SourceAnswer::SenderRules(page) if page.is_empty() => break,
+                SourceAnswer::SenderRules(page) => all.extend(page),
+                other => return Err(unexpected(other)),
+            }
+        }
+        Ok(all)
+    }
+
+    /// The route on which submitted mail is sent to the Exchange of a source, if it has its own.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn trusted_route(&self, name: &SourceName) -> Result<Option<String>, StoreError> {
+        if !self.supports_sender_rules() {
+            return Ok(None);
+        }
+        match self.query_source(SourceQuery::TrustedRoute(name.clone()), Freshness::Now).await? {
+            SourceAnswer::TrustedRoute(route) => Ok(route),
+            other => Err(unexpected(other)),
+        }
+    }
+
     /// For each target, the route to its mailbox if that is on Exchange.
     ///
     /// # Errors
     /// [`StoreError`].
     pub async fn exchange_routes(&self, targets: &[ForwardingTarget]) -> Result<Vec<Option<String>>, StoreError> {
+        self.exchange_routes_for(targets, false).await
+    }
+
+    /// Like [`Self::exchange_routes`]; mail that was submitted here takes the trusted route.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn exchange_routes_for(
+        &self,
+        targets: &[ForwardingTarget],
+        is_submitted: bool,
+    ) -> Result<Vec<Option<String>>, StoreError> {
         if targets.is_empty() || !self.supports_sources() {
             return Ok(vec![None; targets.len()]);
         }
-        let query = SourceQuery::Routes(targets.iter().map(|target| target.address.clone()).collect());
+        let addresses = targets.iter().map(|target| target.address.clone()).collect();
+        let query = if is_submitted && self.supports_sender_rules() {
+            SourceQuery::RoutesOfSubmitted(addresses)
+        } else {
+            SourceQuery::Routes(addresses)
+        };
         let routes = match self.query_source(query, NEAR).await? {
             SourceAnswer::Routes(routes) => routes,
             other => return Err(unexpected(other)),

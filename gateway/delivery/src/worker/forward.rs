@@ -45,7 +45,7 @@ impl Delivery<'_> {
         };
         let (srs, now) = (self.srs().await?, self.core.now());
         let mut alike: Vec<Vec<ForwardedRecipient>> = Vec::new();
-        let routes = self.core.client.exchange_routes(onward).await?;
+        let routes = self.core.client.exchange_routes_for(onward, self.is_submitted()).await?;
         for to in ForwardedRecipient::all((onward.clone(), routes), &sender, is_local, &srs, now) {
             match alike.iter_mut().find(|others| others[0].sender == to.sender && others[0].by == to.by) {
                 Some(others) => others.push(to),

@@ -18,12 +18,13 @@ use securanet_gateway::{
         is_role, over_quota_policy, quota_account,
     },
     model::{
-        Address, Command, GroupId, Reply, StoreError, TenantId,
+        Address, Command, Freshness, GroupId, Reply, ReversePath, StoreError, TenantId,
         account::AccountRefusal,
         content::Ingested,
-        directory::{Destinations, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
+        directory::{Destinations, DirectoryAnswer, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
         limits,
-        outbound::{LOCAL_DESTINATION, Outcome, Taken},
+        outbound::{LOCAL_DESTINATION, Origin, Outcome, Taken},
+        source::{MailSender, RecipientRule},
     },
     store::Content,
 };
@@ -145,7 +146,14 @@ impl Delivery<'_> {
 
     /// Resolves the address, or returns the reason for which that fails.
     async fn find(&self, address: &Address) -> Result<Result<Found, Verdict>, StoreError> {
-        let destinations = match Lookup::of(address, self.resolve(DirectoryQuery::Resolve(address.clone())).await?) {
+        let resolution = match self.resolve(DirectoryQuery::Resolve(address.clone())).await? {
+            Resolution::Local(found) => match self.admitted(address, found).await? {
+                Ok(found) => Resolution::Local(found),
+                Err(verdict) => return Ok(Err(verdict)),
+            },
+            other => other,
+        };
+        let destinations = match Lookup::of(address, resolution) {
             Lookup::Found(found) => Ok(found),
             Lookup::Postmaster => Lookup::postmaster(self.resolve(DirectoryQuery::ResolvePostmaster).await?),
             Lookup::Undeliverable(why) => Err(why),
@@ -155,6 +163,43 @@ impl Delivery<'_> {
             Found { accounts, onward, has_quota }
         };
         Ok(destinations.map(found).map_err(|why| undeliverable(address, &why)))
+    }
+
+    /// Whether an account or a device has submitted the message.
+    pub(super) fn is_submitted(&self) -> bool {
+        matches!(self.job.head.view.origin, Origin::Account(_) | Origin::Relay(_))
+    }
+
+    /// Leaves out the recipients that do not accept the sender of a submitted message. Other mail is queued only if all
+    /// recipients have accepted it at RCPT.
+    async fn admitted(
+        &self,
+        address: &Address,
+        found: Destinations,
+    ) -> Result<Result<Destinations, Verdict>, StoreError> {
+        let (view, client) = (&self.job.head.view, &self.core.client);
+        if !self.is_submitted() || !client.supports_sender_rules() {
+            return Ok(Ok(found));
+        }
+        let sender = match (&view.origin, &view.sender) {
+            (Origin::Account(id), _) => match client.look_up(DirectoryQuery::AccountById(*id)).await? {
+                DirectoryAnswer::Account(account) => account.map(|account| account.address),
+                other => return Err(unexpected_reply(&other)),
+            },
+            (_, ReversePath::Address(sender)) => Some(sender.clone()),
+            (_, ReversePath::Null | ReversePath::Literal(_)) => None,
+        };
+        let sender = MailSender { address: sender, is_authenticated: true };
+        let admission = client.admission(&client.stored_form(address).await?, &sender, Freshness::Now).await?;
+        Ok(match admission.rule {
+            RecipientRule::SenderRefused => Err(refused((5, 7, 1), "the recipient does not accept this sender")),
+            RecipientRule::Moving => {
+                Err(local_verdict(Outcome::TemporaryAnswer, (4, 2, 1), "the recipient is not available yet"))
+            }
+            RecipientRule::Normal | RecipientRule::Elsewhere(..) | RecipientRule::Unlisted(_) => {
+                Ok(admission.remaining.unwrap_or(found))
+            }
+        })
     }
 
     async fn resolve(&self, query: DirectoryQuery) -> Result<Resolution, StoreError> {

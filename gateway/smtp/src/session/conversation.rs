@@ -354,7 +354,8 @@ impl Conversation {
         }
         let (mut state, reply) = match self.screen_recipient(&mut transaction.envelope, &rcpt, admitted).await {
             Ok(accepted) => {
-                rcpt.notify = self.smtp.recipients.allowed_notify(rcpt.notify, submitter.as_deref()).await;
+                let mail = &transaction.envelope.mail;
+                rcpt.notify = self.smtp.recipients.allowed_notify(&rcpt, mail, submitter.as_deref(), is_exchange).await;
                 transaction.admit(rcpt, accepted)
             }
             Err(reply) => {

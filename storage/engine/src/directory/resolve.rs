@@ -39,7 +39,8 @@ use securanet_model::{
 use super::{
     accounts,
     addresses::{self, AddressRow, Found},
-    aliases, cluster, domains, forwardings, lists, policies, source,
+    aliases, cluster, domains, forwardings, lists, policies,
+    source::{self, senders::SenderCheck},
 };
 use crate::{EngineError, keys::Table, tx::ReadView};
 
@@ -82,13 +83,39 @@ pub(super) fn postmaster(view: &ReadView<'_>) -> Result<Resolution, EngineError>
     }
 }
 
+/// The recipients of one sender's mail.
+pub(super) struct Expansion {
+    pub(super) resolution: Resolution,
+    /// Whether an entry was left out because it does not accept the sender.
+    pub(super) is_partial: bool,
+}
+
+/// Resolves an address that is not on Exchange, without the entries that refuse the sender.
+pub(super) fn for_sender(
+    view: &ReadView<'_>,
+    address: &Address,
+    check: Option<&SenderCheck<'_>>,
+) -> Result<Expansion, EngineError> {
+    let mut walk = Walk { check, ..Walk::new(view) };
+    let resolution = match domains::get(view, address.domain())? {
+        Some(domain) => walk_from(&mut walk, &domain, address)?,
+        None => Resolution::Foreign,
+    };
+    Ok(Expansion { resolution, is_partial: walk.is_partial })
+}
+
 fn resolve_own(view: &ReadView<'_>, domain: &Domain, address: &Address) -> Result<Resolution, EngineError> {
+    walk_from(&mut Walk::new(view), domain, address)
+}
+
+fn walk_from(walk: &mut Walk<'_>, domain: &Domain, address: &Address) -> Result<Resolution, EngineError> {
+    let view = walk.view;
     let mut found = addresses::find(view, address)?;
     if let (None, Some(catch_all)) = (&found, &domain.catch_all) {
         found = addresses::find(view, catch_all)?;
     }
     let Some(found) = found else { return Ok(Resolution::Unknown) };
-    let (mut walk, start) = (Walk::new(view), found.address.clone());
+    let start = found.address.clone();
     match walk.follow(found, Path { at: Some(start), ..Path::default() }) {
         Ok(()) => Ok(walk.resolution()),
         Err(Stop::TooMany(at)) => Ok(Resolution::TooMany(at)),
@@ -148,16 +175,32 @@ struct Walk<'a> {
     found: Destinations,
     suspended: bool,
     steps: usize,
+    check: Option<&'a SenderCheck<'a>>,
+    is_partial: bool,
 }
 
 impl<'a> Walk<'a> {
     fn new(view: &'a ReadView<'a>) -> Self {
-        Self { view, seen: BTreeSet::new(), found: Destinations::default(), suspended: false, steps: 0 }
+        Self {
+            view,
+            seen: BTreeSet::new(),
+            found: Destinations::default(),
+            suspended: false,
+            steps: 0,
+            check: None,
+            is_partial: false,
+        }
     }
 
     /// Follows an address. Its own subaddress has priority over one passed on by aliases.
     fn follow(&mut self, found: Found, path: Path) -> Result<(), Stop> {
         if !self.is_new(&found.address, &path)? {
+            return Ok(());
+        }
+        if let Some(check) = self.check
+            && !check.is_accepted_by(&found.address)?
+        {
+            self.is_partial = true;
             return Ok(());
         }
         let folder = found.folder.clone().or_else(|| path.folder.clone());
@@ -290,10 +333,10 @@ impl<'a> Walk<'a> {
         Ok(Some(Sender { address: address.clone(), tenant: domain.tenant, group }))
     }
 
-    fn resolution(self) -> Resolution {
+    fn resolution(&mut self) -> Resolution {
         let nobody = self.found.accounts.is_empty() && self.found.onward.is_empty();
         match (nobody, self.suspended) {
-            (false, _) => Resolution::Local(self.found),
+            (false, _) => Resolution::Local(std::mem::take(&mut self.found)),
             (true, true) => Resolution::Suspended,
             (true, false) => Resolution::Unknown,
         }

@@ -128,6 +128,20 @@ fn source_format_is_unchanged() {
 }
 
 #[test]
+fn rules_for_senders_and_trusted_routes_keep_their_format_and_need_their_level() {
+    let corp: SourceName = "corp".parse().unwrap();
+    let (permitted, refused) = (Some(vec![address("a@b.example")]), vec![address("c@b.example")]);
+    let rules = Some(SenderRules { needs_authentication: true, permitted, refused });
+    let change = SyncChange::PutSenderRules(id(1), rules);
+    let trust = SourceCommand::TrustRoute(corp.clone(), Some("x".to_owned()));
+    assert_eq!(record::encode(&change), b"\x01\x04\x01\x01\x01\x01\x01\x01\x0ba@b.example\x01\x0bc@b.example");
+    assert_eq!(record::encode(&trust), b"\x01\x0d\x04corp\x01\x01x");
+    for command in [trust, SourceCommand::Sync(corp, GATEWAY, Box::new(change))] {
+        assert_eq!(Command::Directory(command.into()).level(), Level::SEVENTH);
+    }
+}
+
+#[test]
 fn origin_of_relayed_mail_keeps_its_number() {
     assert_eq!(record::encode(&Origin::Elsewhere).last(), Some(&6));
 }

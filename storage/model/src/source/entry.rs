@@ -63,11 +63,11 @@ pub struct Link {
 pub enum UserState {
     /// May log in.
     Enabled,
-    /// Disabled or expired: no login; a policy decides about mail.
+    /// Disabled, expired, or no longer among the chosen entries: no login; a policy decides about mail.
     Disabled,
     /// A shared, room or equipment mailbox that is disabled by design: no login, and always mail.
     Shared,
-    /// Missing in the source: like `Disabled`, until the account is removed.
+    /// Deleted in the source: like `Disabled`, until the account is removed.
     Missing,
 }
 
@@ -122,7 +122,8 @@ pub enum EntryKind {
     Contact(Address),
     /// Addresses that are delivered or expanded on Exchange.
     Elsewhere,
-    /// Addresses that were on Exchange and have no mailbox now, as during a move.
+    /// Addresses whose mail is deferred: those of a mailbox that is being moved, of a group that can be expanded on
+    /// neither side, and those in conflict.
     Moving,
 }
 
@@ -159,7 +160,8 @@ pub enum Relations {
         owner: Option<Address>,
         /// Its members.
         members: Vec<Address>,
-        /// A sender must meet each of these: its own, and those of nested lists.
+        /// A sender must meet each of these: its own, and those of nested lists. From `Level::SEVENTH` on, runs write
+        /// [`super::SenderRules`] instead.
         restrictions: Vec<Restriction>,
     },
 }

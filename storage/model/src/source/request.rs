@@ -3,13 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CachedVerifier, EntryId, EntryValues, Link, ProblemSubject, Relations, Source, SourceName, SourceState,
-    StoredEntry, SyncReport,
+    Admission, CachedVerifier, EntryId, EntryValues, Link, MailSender, ProblemSubject, Relations, SenderRules, Source,
+    SourceName, SourceState, StoredEntry, SyncReport,
 };
 use crate::{
     AccountId, Address,
     contacts::LocalEntry,
     directory::{Credentials, DirectoryCommand},
+    level::Level,
     outbound::WorkerId,
 };
 
@@ -71,6 +72,8 @@ pub enum SourceCommand {
     Sync(SourceName, WorkerId, Box<SyncChange>),
     /// Sets the OU in which local accounts are published as contacts; `None` ends the publication.
     Publish(SourceName, Option<String>),
+    /// Sets or removes the route on which submitted mail is sent to Exchange.
+    TrustRoute(SourceName, Option<String>),
 }
 
 /// A change by a run. Each is applied completely or not at all, and may be repeated.
@@ -84,9 +87,21 @@ pub enum SyncChange {
     Remove(EntryId),
     /// Ends a run that began after this request. Watchers are not notified.
     Finish(u64, SyncReport),
+    /// Sets or removes the rules for its senders.
+    PutSenderRules(EntryId, Option<SenderRules>),
 }
 
 impl SourceCommand {
+    /// The lowest level at which the directory group may have this command in its log.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        match self {
+            Self::TrustRoute(..) => Level::SEVENTH,
+            Self::Sync(_, _, change) if matches!(**change, SyncChange::PutSenderRules(..)) => Level::SEVENTH,
+            _ => Level::FIFTH,
+        }
+    }
+
     /// Whether it changes anything that gateways cache.
     #[must_use]
     pub fn notifies(&self) -> bool {
@@ -97,7 +112,8 @@ impl SourceCommand {
             | Self::Release(..)
             | Self::RequestSync { .. }
             | Self::StopSync(_)
-            | Self::Publish(..) => true,
+            | Self::Publish(..)
+            | Self::TrustRoute(..) => true,
             Self::Sync(_, _, change) => !matches!(**change, SyncChange::Finish(..)),
             Self::CacheVerifier { .. }
             | Self::ClaimBind(..)
@@ -142,6 +158,14 @@ pub enum SourceQuery {
     Local(Option<Address>),
     /// The OU in which local accounts are published.
     Publication(SourceName),
+    /// What applies to one sender's mail for a local address. From [`Level::SEVENTH`] on, like all that follow.
+    Admission(Address, MailSender),
+    /// A page of the rules for senders after this entry, sorted by id; an empty page is the last.
+    SenderRules(SourceName, Option<EntryId>),
+    /// Like [`Self::Routes`], for mail that was submitted here. The answer is [`SourceAnswer::Routes`].
+    RoutesOfSubmitted(Vec<Address>),
+    /// The route on which submitted mail is sent to Exchange.
+    TrustedRoute(SourceName),
 }
 
 /// The answer to a [`SourceQuery`] of the same name.
@@ -167,6 +191,12 @@ pub enum SourceAnswer {
     Local(Vec<LocalEntry>, Option<Address>),
     /// `None` if nothing is published.
     Publication(Option<String>),
+    /// The rule, and the recipients that accept the sender.
+    Admission(Admission),
+    /// The page.
+    SenderRules(Vec<(EntryId, SenderRules)>),
+    /// `None` if submitted mail takes the same route as all other mail.
+    TrustedRoute(Option<String>),
 }
 
 /// What a login needs while sources exist.
@@ -185,11 +215,11 @@ pub struct LoginData {
 pub enum RecipientRule {
     /// Nothing special.
     Normal,
-    /// It is a list that does not accept this sender.
+    /// It does not accept this sender.
     SenderRefused,
     /// Its mailbox is on Exchange.
     Elsewhere(SourceName, EntryId),
-    /// It has a mailbox on neither side.
+    /// Its mail is deferred; see [`super::EntryKind::Moving`].
     Moving,
     /// It is unknown here, and policy says to verify it at the Exchange behind this route.
     Unlisted(String),

@@ -24,7 +24,7 @@ use super::{
     },
     invalid, links, relations,
     rows::{self, EntryRow, Kind, Mailbox, Owner},
-    sources,
+    senders, sources,
 };
 use crate::{
     EngineError,
@@ -74,6 +74,7 @@ pub(super) fn put(tx: &mut Tx<'_>, clock: UnixMillis, at: EntryRef<'_>, new: &En
 pub(super) fn release(tx: &mut Tx<'_>, source: &SourceName, id: &EntryId) -> Result<(), Failure> {
     let Some(row) = rows::entry(&tx.view(), source, id)? else { return Ok(()) };
     tx.delete(rows::of_entry(&tx.view(), source, id));
+    senders::forget(tx, (source, id))?;
     if let Some(account) = row.account {
         row.values.iter().try_for_each(|values| remove_names(tx, values))?;
         return links::remove(tx, account);

@@ -144,9 +144,14 @@ pub(super) fn release_bind(tx: &mut Tx<'_>, id: AccountId, by: WorkerId) -> Resu
     Ok(())
 }
 
-/// The account of a login name: one of its addresses, or else a login name of its entry.
+/// The account of a login name: one of its addresses, or else a login name of its entry. The login name of a current
+/// user outranks the names and addresses of one who has left.
 pub(super) fn by_login(view: &ReadView<'_>, name: &str) -> Result<LoginData, EngineError> {
     let credentials = match credentials::by_login(view, name)? {
+        Some(left) if has_left(view, left.account.id)? => match by_login_name(view, name)? {
+            Some(account) if !has_left(view, account.id)? => Some(credentials::of(view, account)?),
+            _ => Some(left),
+        },
         Some(credentials) => Some(credentials),
         None => by_login_name(view, name)?.map(|account| credentials::of(view, account)).transpose()?,
     };
@@ -162,17 +167,23 @@ pub(super) fn by_login(view: &ReadView<'_>, name: &str) -> Result<LoginData, Eng
     Ok(LoginData { credentials, link, sources })
 }
 
-/// The only account with this login name.
+fn has_left(view: &ReadView<'_>, id: AccountId) -> Result<bool, EngineError> {
+    Ok(link_of(view, id)?.is_some_and(|link| matches!(link.state, UserState::Disabled | UserState::Missing)))
+}
+
+/// The only current user with this login name, or else the only one who has left.
 fn by_login_name(view: &ReadView<'_>, name: &str) -> Result<Option<Account>, EngineError> {
     if name.contains('\0') {
         return Ok(None);
     }
-    let mut found = Vec::new();
+    let (mut current, mut left) = (Vec::new(), Vec::new());
     view.visit(&login_key(view, name).range(), Direction::Forward, |mut fields, _| {
         let (_kind, _name) = (fields.u8()?, fields.text()?);
-        found.push(AccountId::new(fields.u64()?));
-        Ok(if found.len() < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        let id = AccountId::new(fields.u64()?);
+        if has_left(view, id)? { &mut left } else { &mut current }.push(id);
+        Ok(if current.len() < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
+    let found = if current.is_empty() { left } else { current };
     match found[..] {
         [id] if name.contains(['@', '\\']) || !is_local_part_of_another(view, name, id)? => accounts::get(view, id),
         _ => Ok(None),
@@ -183,7 +194,10 @@ fn is_local_part_of_another(view: &ReadView<'_>, local: &str, id: AccountId) -> 
     let mut is_taken = false;
     view.visit_records(&view.key(Table::Domain).range(), Direction::Forward, |_, domain: Domain| {
         if let Ok(address) = Address::new(local, domain.name) {
-            is_taken = accounts::by_address(view, &address)?.is_some_and(|account| account.id != id);
+            is_taken = match accounts::by_address(view, &address)? {
+                Some(other) if other.id != id => !has_left(view, other.id)? || has_left(view, id)?,
+                _ => false,
+            };
         }
         Ok(if is_taken { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;

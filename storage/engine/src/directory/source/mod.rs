@@ -9,12 +9,13 @@ mod local;
 mod relations;
 pub(super) mod routing;
 mod rows;
+pub(super) mod senders;
 mod sources;
 
 use securanet_model::{
     AccountId, Address, UnixMillis,
     directory::{DirectoryCommand, DirectoryRefusal, DirectoryReply},
-    source::{SourceAnswer, SourceCommand, SourceName, SourceQuery, SyncChange},
+    source::{MailSender, SourceAnswer, SourceCommand, SourceName, SourceQuery, SyncChange},
 };
 
 pub(super) use self::links::{cache_verifier, forget_account, link_of, receives_mail};
@@ -43,6 +44,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &SourceCommand)
         C::StopSync(source) => sources::stop_sync(tx, source)?,
         C::TakeLease(source, by) => sources::take_lease(tx, clock, source, *by)?,
         C::Publish(source, unit) => sources::publish(tx, source, unit.as_deref())?,
+        C::TrustRoute(source, route) => sources::trust_route(tx, source, route.as_deref())?,
         C::Sync(source, by, change) => {
             sources::check_lease(&tx.view(), source, *by)?;
             synchronise(tx, clock, source, change)?;
@@ -55,6 +57,7 @@ fn synchronise(tx: &mut Tx<'_>, clock: UnixMillis, source: &SourceName, change: 
     match change {
         SyncChange::PutValues(id, values) => entries::put(tx, clock, (source, id), values),
         SyncChange::PutRelations(id, wanted) => relations::put(tx, (source, id), wanted),
+        SyncChange::PutSenderRules(id, rules) => senders::put(tx, (source, id), rules.as_ref()),
         SyncChange::Remove(id) => entries::release(tx, source, id),
         SyncChange::Finish(request, report) => sources::finish(tx, source, *request, report),
     }
@@ -70,8 +73,15 @@ pub(super) fn answer(view: &ReadView<'_>, query: &SourceQuery) -> Result<SourceA
         Q::Link(account) => A::Link(link_of(view, *account)?),
         Q::Entries(source, after) => A::Entries(entries::page(view, source, after.as_ref())?),
         Q::Existing(wanted) => A::Existing(existing(view, wanted)?),
-        Q::Recipient { address, sender } => A::Recipient(routing::rule(view, address, sender.as_ref())?),
-        Q::Routes(wanted) => A::Routes(routing::routes(view, wanted)?),
+        Q::Recipient { address, sender } => {
+            let sender = MailSender { address: sender.clone(), is_authenticated: sender.is_some() };
+            A::Recipient(routing::admission(view, address, &sender)?.rule)
+        }
+        Q::Admission(address, sender) => A::Admission(routing::admission(view, address, sender)?),
+        Q::SenderRules(source, after) => A::SenderRules(senders::page(view, source, after.as_ref())?),
+        Q::Routes(wanted) => A::Routes(routing::routes(view, wanted, &sources::all(view)?)?),
+        Q::RoutesOfSubmitted(wanted) => A::Routes(routing::routes_of_submitted(view, wanted)?),
+        Q::TrustedRoute(source) => A::TrustedRoute(sources::trusted_route(view, source)?),
         Q::Local(after) => local::page(view, after.as_ref()).map(|(entries, next)| A::Local(entries, next))?,
         Q::Publication(source) => {
             A::Publication(view.get_record(&rows::of_text(view, rows::Kind::Publication, source.as_str()))?)

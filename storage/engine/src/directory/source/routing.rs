@@ -2,10 +2,10 @@
 
 use securanet_model::{
     Address,
-    directory::Resolution,
+    directory::{Destinations, Resolution},
     limits::ALIAS_DEPTH_MAX,
     policy::Scope,
-    source::{RecipientRule, Restriction, Source, VERIFY_RECIPIENTS},
+    source::{Admission, MailSender, RecipientRule, Restriction, Source, VERIFY_RECIPIENTS},
 };
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
     },
     relations,
     rows::{self, Kind, Mailbox, Owner},
+    senders::SenderCheck,
     sources,
 };
 use crate::{EngineError, tx::ReadView};
@@ -83,38 +84,81 @@ fn placement(view: &ReadView<'_>, address: &Address) -> Result<Placement, Engine
     Ok(route.map_or(Placement::Here, Placement::Unlisted))
 }
 
-pub(super) fn routes(view: &ReadView<'_>, wanted: &[Address]) -> Result<Vec<Option<String>>, EngineError> {
-    let sources = sources::all(view)?;
+/// For each address on Exchange, the route of its source among `sources`.
+pub(super) fn routes(
+    view: &ReadView<'_>,
+    wanted: &[Address],
+    sources: &[Source],
+) -> Result<Vec<Option<String>>, EngineError> {
     if sources.is_empty() {
         return Ok(vec![None; wanted.len()]);
     }
-    let route_of = |owner: Owner| {
-        let source = sources.iter().find(|source: &&Source| source.name == owner.source)?;
-        source.exchange.route.clone()
-    };
     let route = |address| {
         Ok(match placement(view, address)? {
             Placement::Here => None,
-            Placement::Listed(owner) => route_of(owner),
-            Placement::Unlisted(route) => Some(route),
+            Placement::Listed(owner) => route_of(sources, &owner).cloned(),
+            Placement::Unlisted(_) => sources.iter().find_map(|source| source.exchange.route.clone()),
         })
     };
     wanted.iter().map(route).collect()
 }
 
-pub(super) fn rule(
-    view: &ReadView<'_>,
-    address: &Address,
-    sender: Option<&Address>,
-) -> Result<RecipientRule, EngineError> {
+/// Like [`routes`], with the trusted route of each source that has one.
+pub(super) fn routes_of_submitted(view: &ReadView<'_>, wanted: &[Address]) -> Result<Vec<Option<String>>, EngineError> {
+    let mut all = sources::all(view)?;
+    for source in &mut all {
+        if let (Some(route), Some(trusted)) = (&mut source.exchange.route, sources::trusted_route(view, &source.name)?)
+        {
+            *route = trusted;
+        }
+    }
+    routes(view, wanted, &all)
+}
+
+fn route_of<'s>(sources: &'s [Source], owner: &Owner) -> Option<&'s String> {
+    sources.iter().find(|source| source.name == owner.source)?.exchange.route.as_ref()
+}
+
+pub(super) fn admission(view: &ReadView<'_>, address: &Address, sender: &MailSender) -> Result<Admission, EngineError> {
     let address = real_address(view, address)?;
-    Ok(match placement(view, &address)? {
+    let authenticated = sender.address.as_ref().filter(|_| sender.is_authenticated);
+    let rule = match placement(view, &address)? {
         Placement::Listed(Owner { mailbox: Mailbox::Moving, .. }) => RecipientRule::Moving,
         Placement::Listed(owner) => RecipientRule::Elsewhere(owner.source, owner.entry),
         Placement::Unlisted(route) => RecipientRule::Unlisted(route),
-        Placement::Here if accepts(view, address, sender)? => RecipientRule::Normal,
+        Placement::Here if ALWAYS_ACCEPTED.contains(&address.local_canonical().as_str()) => RecipientRule::Normal,
+        Placement::Here if accepts(view, address.clone(), authenticated)? => return expand(view, &address, sender),
         Placement::Here => RecipientRule::SenderRefused,
+    };
+    Ok(rule.into())
+}
+
+/// The admission of an address whose recipients may have rules of their own, or may be deferred.
+fn expand(view: &ReadView<'_>, address: &Address, sender: &MailSender) -> Result<Admission, EngineError> {
+    let check = SenderCheck::new(view, sender)?;
+    let expansion = resolve::for_sender(view, address, check.as_ref())?;
+    Ok(match expansion.resolution {
+        Resolution::Local(found) if has_unreachable_target(view, &found)? => RecipientRule::Moving.into(),
+        Resolution::Local(found) => {
+            Admission { rule: RecipientRule::Normal, remaining: expansion.is_partial.then_some(found) }
+        }
+        Resolution::Unknown | Resolution::Suspended if expansion.is_partial => RecipientRule::SenderRefused.into(),
+        Resolution::Unknown | Resolution::Suspended | Resolution::Foreign | Resolution::TooMany(_) => {
+            RecipientRule::Normal.into()
+        }
     })
+}
+
+/// Whether a target is deferred and has no Exchange in whose queue its copy could wait.
+fn has_unreachable_target(view: &ReadView<'_>, found: &Destinations) -> Result<bool, EngineError> {
+    for target in &found.onward {
+        if let Some(owner) = rows::owner(view, &target.address)?.filter(|owner| owner.mailbox == Mailbox::Moving)
+            && route_of(&sources::all(view)?, &owner).is_none()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether the list behind an address and its aliases accepts a sender.

@@ -39,6 +39,10 @@ pub(super) enum Kind {
     Restrictions = 10,
     /// `source text`: the DN of the OU in which local accounts are published.
     Publication = 11,
+    /// `source text 0 | entry id`: the rules for its senders.
+    SenderRules = 12,
+    /// `source text`: the route of submitted mail to Exchange.
+    TrustedRoute = 13,
 }
 
 /// An entry. The relations of a list are in the list's own rows.

@@ -28,6 +28,8 @@ use crate::{
 const STATE_BYTES_MAX: usize = 1024 * 1024;
 /// Size of the DN of an OU.
 const UNIT_BYTES_MAX: usize = 1024;
+/// As in the node's configuration.
+const ROUTE_BYTES_MAX: usize = 64;
 
 pub(super) fn all(view: &ReadView<'_>) -> Result<Vec<Source>, EngineError> {
     let mut sources = Vec::new();
@@ -82,6 +84,9 @@ pub(super) fn delete(tx: &mut Tx<'_>, name: &SourceName) -> Result<(), Failure> 
     for (key, _) in tx.view().scan(&domains, Direction::Forward, usize::MAX)? {
         tx.delete(key);
     }
+    if trusted_route(&tx.view(), name)?.is_some() {
+        trust_route(tx, name, None)?;
+    }
     for kind in [Kind::Source, Kind::State, Kind::Publication] {
         tx.delete(rows::of_text(&tx.view(), kind, name.as_str()));
     }
@@ -119,6 +124,23 @@ pub(super) fn publish(tx: &mut Tx<'_>, name: &SourceName, unit: Option<&str>) ->
         None => tx.delete(key),
     }
     Ok(())
+}
+
+pub(super) fn trust_route(tx: &mut Tx<'_>, name: &SourceName, route: Option<&str>) -> Result<(), Failure> {
+    must_exist(&tx.view(), name)?;
+    let key = rows::of_text(&tx.view(), Kind::TrustedRoute, name.as_str());
+    match route {
+        Some(route) if route.len() > ROUTE_BYTES_MAX => {
+            return Err(too_many("bytes in the name of a route", ROUTE_BYTES_MAX).into());
+        }
+        Some(route) => tx.put_record(key, route),
+        None => tx.delete(key),
+    }
+    Ok(())
+}
+
+pub(super) fn trusted_route(view: &ReadView<'_>, name: &SourceName) -> Result<Option<String>, EngineError> {
+    view.get_record(&rows::of_text(view, Kind::TrustedRoute, name.as_str()))
 }
 
 pub(super) fn request_sync(tx: &mut Tx<'_>, name: &SourceName, allow_removals: bool) -> Result<(), Failure> {

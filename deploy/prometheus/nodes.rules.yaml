@@ -96,4 +96,4 @@ groups:
         annotations:
           summary: "source {{ $labels.source }} is not synchronised: new, changed and disabled users are not noticed"
           action: "`securanet status` shows the reason and its remedy."
-          runbook: sources.md#removals-and-conflicts
+          runbook: synchronisation.md#blocked-runs

@@ -11,6 +11,7 @@ use securanet_gateway::{
 
 use crate::{
     grammar::response::RawEntry,
+    recipient::{self, Recipient},
     schema::{Field, Schema},
 };
 
@@ -36,7 +37,16 @@ pub(crate) struct Dn(String);
 
 impl Dn {
     pub(crate) fn new(text: &str) -> Self {
-        Self(text.split(',').map(str::trim_start).collect::<Vec<_>>().join(",").to_lowercase())
+        let mut dn = String::new();
+        for part in text.split_inclusive(',') {
+            // The space after an escaped comma belongs to the name.
+            dn.push_str(if dn.ends_with("\\,") { part } else { part.trim_start() });
+        }
+        Self(dn.to_lowercase())
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
     }
 }
 
@@ -72,6 +82,7 @@ pub(crate) struct Entry {
     pub(crate) keeps_copy: bool,
     pub(crate) is_internal_only: bool,
     pub(crate) references: References,
+    pub(crate) recipient: Recipient,
     /// Its card.
     pub(crate) contact: Contact,
     /// Whether it is hidden from Exchange's address lists.
@@ -88,17 +99,25 @@ pub(crate) struct References {
     pub(crate) members: Vec<Dn>,
     pub(crate) owner: Vec<Dn>,
     pub(crate) senders: Vec<Dn>,
+    pub(crate) refused: Vec<Dn>,
 }
 
 impl References {
     pub(crate) fn all(&self) -> impl Iterator<Item = &Dn> {
-        [&self.forward, &self.delegates, &self.members, &self.owner, &self.senders].into_iter().flatten()
+        [&self.forward, &self.delegates, &self.members, &self.owner, &self.senders, &self.refused].into_iter().flatten()
     }
 
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Dn> {
-        [&mut self.forward, &mut self.delegates, &mut self.members, &mut self.owner, &mut self.senders]
-            .into_iter()
-            .flatten()
+        [
+            &mut self.forward,
+            &mut self.delegates,
+            &mut self.members,
+            &mut self.owner,
+            &mut self.senders,
+            &mut self.refused,
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -118,6 +137,7 @@ impl Entry {
             dn: Dn::new(&raw.dn),
             class: class(raw),
             contact: contact(raw, schema, (&display_name, &addresses)),
+            recipient: Recipient::read(raw, schema, &addresses),
             is_hidden: is_true(Field::Hidden),
             has_mark: raw.texts(MARK_ATTRIBUTE).any(|mark| mark.starts_with(MARK)),
             display_name,
@@ -137,9 +157,10 @@ impl Entry {
             references: References {
                 forward: dns(Field::Forward),
                 delegates: dns(Field::Delegates),
-                members: dns(Field::Members),
+                members: recipient::members(raw, schema).map(Dn::new).collect(),
                 owner: dns(Field::Owner),
                 senders: [dns(Field::Senders), dns(Field::SenderGroups)].concat(),
+                refused: [dns(Field::RefusedSenders), dns(Field::RefusedGroups)].concat(),
             },
         })
     }
@@ -218,11 +239,11 @@ fn addresses(raw: &RawEntry, schema: &Schema) -> (Vec<Address>, Vec<String>) {
     (valid, invalid)
 }
 
-fn address(text: &str) -> Option<Address> {
+pub(crate) fn address(text: &str) -> Option<Address> {
     name::new_address(text.trim()).ok()
 }
 
-fn without_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
+pub(crate) fn without_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }

@@ -46,6 +46,14 @@ fields! {
     InternalOnly: "internal-only", "msExchRequireAuthToSendTo", "";
     Senders: "senders", "authOrig", "";
     SenderGroups: "sender-groups", "dLMemSubmitPerms", "";
+    RefusedSenders: "refused-senders", "unauthOrig", "";
+    RefusedGroups: "refused-groups", "dLMemRejectPerms", "";
+    Moderated: "moderated", "msExchEnableModeration", "";
+    SizeLimit: "size-limit", "delivContLength", "";
+    HiddenMembers: "hidden-members", "hideDLMembership", "";
+    UniqueMembers: "unique-members", "", "uniqueMember";
+    PrimaryGroup: "primary-group", "primaryGroupID", "gidNumber";
+    ForwardAddress: "forward-address", "msExchGenericForwardingAddress", "";
     GivenName: "given-name", "givenName", "givenName";
     Surname: "surname", "sn", "sn";
     Phone: "phone", "telephoneNumber", "telephoneNumber";

@@ -19,6 +19,7 @@ page!(authentication, "authentication.md");
 page!(filters, "filters.md");
 page!(break_ins, "break_ins.md");
 page!(sources, "sources.md");
+page!(synchronisation, "synchronisation.md");
 page!(exchange, "exchange.md");
 page!(contacts, "contacts.md");
 page!(client_setup, "client_setup.md");

@@ -20,6 +20,7 @@ use securanet_tests::{
 use crate::gateway::*;
 
 const COMPANY: &str = "OU=Company,DC=corp,DC=example";
+const TEAM: &str = "CN=team,OU=Groups,OU=Company,DC=corp,DC=example";
 
 fn deliver(server: &Server, to: &str) -> anyhow::Result<()> {
     send(&mut Dialogue::smtp(server.address("smtp"), "EHLO")?, "s@remote.example", &[to.to_owned()], to)
@@ -56,6 +57,11 @@ fn users_groups_and_contacts_follow_the_controller() {
             "{done}"
         );
         ensure!(server.cli(&["source", "sync", "corp"], "")?.contains("; 0 changes made"));
+        // Members on Exchange cannot be reached without a route.
+        ensure!(rcpt(&server, "staff@corp.example")?.starts_with("451 4.2.1"));
+        ensure!(server.cli(&["source", "show", "corp"], "")?.contains("list team@corp.example: its mail is deferred"));
+        controller.set(TEAM, &[("member", &format!("{}|{}", user_dn(2), user_dn(4)))])?;
+        server.cli(&["source", "sync", "corp"], "")?;
         for local in ["user2", "p.number2", "team", "staff", "info", "left", "partner"] {
             deliver(&server, &format!("{local}@corp.example"))?;
         }
@@ -101,6 +107,23 @@ fn users_groups_and_contacts_follow_the_controller() {
         wait("the mailbox is the same", || Ok(headers(&mut imap)?.len() == 7))?;
         ensure!(problems(&server)?.is_empty());
         Ok(())
+    });
+}
+
+#[test]
+fn primary_group_counts_and_a_user_who_leaves_the_base_is_only_disabled() {
+    with_directories(|| {
+        let controller = Directory::controller()?;
+        let server = single(&controller, Options::default(), &[])?;
+        let (people, users) = (format!("OU=People,{COMPANY}"), format!("CN=Domain Users,CN=Users,{DOMAIN_DN}"));
+        server.cli(&["source", "set", "corp", "--base", &people, "--member-of", &users], "")?;
+        ensure!(server.cli(&["source", "sync", "corp"], "")?.contains("27 users here"));
+        let rename = format!("dn: {}\nchangetype: modrdn\nnewrdn: CN=Out\ndeleteoldrdn: 1\n", user_dn(2));
+        controller.modify(&format!("{rename}newsuperior: {COMPANY}\n"))?;
+        await_state(&server, &user(2), "disabled")?;
+        expect_login(&server, &user(2), WINDOWS_PASSWORD, DISABLED)?;
+        controller.modify(&format!("dn: CN=Out,{COMPANY}\nchangetype: delete\n"))?;
+        await_state(&server, &user(2), "missing")
     });
 }
 

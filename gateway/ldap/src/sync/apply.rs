@@ -1,23 +1,23 @@
 //! One run: plans, and writes the differences to the directory in batches.
 //!
-//! The order is addresses, mailboxes in the shards, relations. A run that is interrupted leaves an account without
+//! The order is addresses, rules for senders, mailboxes in the shards, relations. A run that is interrupted leaves an account without
 //! relations, so the next run creates its mailboxes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use securanet_gateway::{
     client::{AccountLocation, StoreClient},
     clock,
     model::{
-        AccountId, Address, Command, Freshness, GroupId, Reply, StoreError,
+        Address, Command, Freshness, GroupId, Reply, StoreError,
         account::{AccountCommand, AccountReply},
         directory::{DirectoryReply, Quota},
         outbound::WorkerId,
         policy::Scope,
         record,
         source::{
-            EntryId, EntryValues, RETENTION, Relations, Source, SourceAnswer, SourceCommand, SourceQuery, StoredEntry,
-            SyncChange, SyncReport,
+            EntryId, EntryValues, RETENTION, Relations, SenderRules, Source, SourceAnswer, SourceCommand, SourceQuery,
+            StoredEntry, SyncChange, SyncReport,
         },
     },
 };
@@ -25,10 +25,13 @@ use securanet_gateway::{
 use super::{
     Domains,
     changes::Position,
+    claims::{self, Existing},
+    groups,
     mirror::Mirror,
     plan::{self, Inputs, Plan, Stored, describe, describe_change},
     relations,
 };
+use crate::schema::{Field, Schema};
 
 /// Commands in one request, and their bytes. The group applies a batch in some tens of milliseconds.
 const BATCH_COMMANDS: usize = 100;
@@ -51,25 +54,68 @@ pub(super) struct Run<'a> {
 
 impl Run<'_> {
     pub(super) async fn execute(&self) -> Result<SyncReport, StoreError> {
-        let (mut stored, domains) = (self.stored().await?, Domains::read(self.store, &self.source.exchange).await?);
-        let has_route = self.source.exchange.route.is_some();
-        let inputs = Inputs { mirror: self.mirror, stored: &stored, domains: &domains, has_route, now: clock::now() };
+        let (stored, domains) = (self.stored().await?, Domains::read(self.store, &self.source.exchange).await?);
+        let inputs = Inputs {
+            mirror: self.mirror,
+            stored: &stored,
+            domains: &domains,
+            has_route: self.source.exchange.route.is_some(),
+            has_sender_rules: self.store.supports_sender_rules(),
+            now: clock::now(),
+        };
         let mut plan = inputs.wanted();
         let existing = self.existing(inputs.new_addresses(&plan)).await?;
-        inputs.resolve_conflicts(&mut plan, &existing);
+        claims::resolve(&inputs, &mut plan, &existing);
+        groups::hand_over(&inputs, &mut plan, &existing);
         let mut report = self.begin_report(&mut plan);
-        report.failure = inputs.refusal(&plan).filter(|_| !self.allow_removals).map(|refusal| self.explain(&refusal));
+        let refusal = || inputs.refusal(&plan).filter(|_| !self.allow_removals).map(|refusal| self.explain(&refusal));
+        report.failure = self.unreadable(&inputs).or_else(refusal);
         if report.failure.is_some() && self.by.is_some() {
-            return Ok(report);
+            let withdraw = |(id, values): (EntryId, EntryValues)| put_values(&stored, &id, &values);
+            self.write(inputs.withdrawals().into_iter().map(withdraw).collect(), &mut report).await?;
+        } else {
+            self.apply(&inputs, plan, &existing, &mut report).await?;
         }
-        if self.write_values(&stored, &mut plan, &mut report).await? {
-            stored = self.stored().await?;
-        }
-        self.write_relations(&stored, &plan, &domains, &mut report).await?;
-        self.remove_expired(&stored, &plan, &mut report).await?;
         report.changed = report.changes.len() as u64;
         report.changes.sort_unstable();
         Ok(report)
+    }
+
+    async fn apply(
+        &self,
+        inputs: &Inputs<'_>,
+        mut plan: Plan,
+        existing: &Existing,
+        report: &mut SyncReport,
+    ) -> Result<(), StoreError> {
+        let is_written = self.write_values(inputs.stored, &mut plan, report).await?;
+        let changed = if is_written { Some(self.stored().await?) } else { None };
+        let stored = changed.as_ref().unwrap_or(inputs.stored);
+        let mut wanted = relations::plan(inputs, &plan.values, existing);
+        report.conflicts.append(&mut wanted.conflicts);
+        report.notes.append(&mut wanted.notes);
+        // A list must not get members while it lacks its restrictions.
+        for id in self.write_rules(wanted.rules, &plan, report).await? {
+            if matches!(wanted.relations.get(&id), Some(Relations::List { .. })) {
+                wanted.relations.remove(&id);
+            }
+        }
+        self.write_relations(stored, &plan, wanted.relations, report).await?;
+        self.remove_expired(stored, &plan, report).await
+    }
+
+    /// Each user of Active Directory has a state. Without it, disabled users would count as enabled.
+    fn unreadable(&self, inputs: &Inputs<'_>) -> Option<String> {
+        let first = inputs.unreadable().next()?;
+        let schema = Schema::new(self.source.kind, &self.source.mapping);
+        Some(format!(
+            "{} of {} users cannot be read, such as that of {}, so nothing is created or removed; give the service \
+             account {} the permission \"Read all properties\" for users, and do not use the port of the global catalog",
+            schema.as_ref().map_or("the state", |schema| schema.of(Field::Control)),
+            inputs.unreadable().count(),
+            first.dn.as_str(),
+            self.source.reader
+        ))
     }
 
     fn begin_report(&self, plan: &mut Plan) -> SyncReport {
@@ -92,7 +138,7 @@ impl Run<'_> {
 
     fn explain(&self, refusal: &str) -> String {
         format!(
-            "{refusal}, so nothing is changed; check the search base, the filter and the permissions of the service \
+            "{refusal}, so nothing is created or removed; check the search base, the filter and the permissions of the service \
              account, or allow it once: `securanet source sync {} --allow-removals`",
             self.source.name
         )
@@ -108,8 +154,8 @@ impl Run<'_> {
             .collect())
     }
 
-    async fn existing(&self, addresses: Vec<Address>) -> Result<HashMap<String, Option<AccountId>>, StoreError> {
-        let mut existing = HashMap::new();
+    async fn existing(&self, addresses: Vec<Address>) -> Result<Existing, StoreError> {
+        let mut existing = Existing::new();
         for some in addresses.chunks(ADDRESSES_PER_QUERY) {
             match self.store.query_source(SourceQuery::Existing(some.to_vec()), Freshness::Now).await? {
                 SourceAnswer::Existing(found) => {
@@ -129,9 +175,7 @@ impl Run<'_> {
         report: &mut SyncReport,
     ) -> Result<bool, StoreError> {
         let before = |id: &EntryId| stored.get(id).and_then(|stored| stored.values.as_ref());
-        let put = |id: &EntryId, values: &EntryValues| {
-            (id.clone(), SyncChange::PutValues(id.clone(), values.clone()), describe_change(before(id), values))
-        };
+        let put = |id: &EntryId, values: &EntryValues| put_values(stored, id, values);
         let removed = stored.keys().filter(|id| !plan.values.contains_key(id));
         let removals = removed.filter_map(|id| {
             Some((id.clone(), SyncChange::Remove(id.clone()), format!("remove {}", describe(before(id)?))))
@@ -149,15 +193,29 @@ impl Run<'_> {
         Ok(is_written)
     }
 
+    /// Returns the entries whose rules were refused.
+    async fn write_rules(
+        &self,
+        mut wanted: BTreeMap<EntryId, Option<SenderRules>>,
+        plan: &Plan,
+        report: &mut SyncReport,
+    ) -> Result<Vec<EntryId>, StoreError> {
+        let stored = self.store.sender_rules(&self.source.name).await?;
+        wanted.retain(|id, rules| stored.get(id) != rules.as_ref());
+        let change = |(id, rules): (EntryId, _)| {
+            let line = format!("set accepted senders of {}", describe(&plan.values[&id]));
+            (id.clone(), SyncChange::PutSenderRules(id, rules), line)
+        };
+        self.write(wanted.into_iter().map(change).collect(), report).await
+    }
+
     async fn write_relations(
         &self,
         stored: &Stored,
         plan: &Plan,
-        domains: &Domains,
+        mut wanted: BTreeMap<EntryId, Relations>,
         report: &mut SyncReport,
     ) -> Result<(), StoreError> {
-        let (mut wanted, conflicts) = relations::plan(self.mirror, &plan.values, domains);
-        report.conflicts.extend(conflicts);
         wanted.retain(|id, relations| stored.get(id).and_then(|stored| stored.relations.as_ref()) != Some(relations));
         self.provision(wanted.iter().filter_map(|(id, relations)| Some((stored.get(id)?, relations)))).await?;
         let change = |(id, relations): (EntryId, Relations)| {
@@ -267,4 +325,9 @@ impl Run<'_> {
         }
         Ok(refusals)
     }
+}
+
+fn put_values(stored: &Stored, id: &EntryId, values: &EntryValues) -> Change {
+    let before = stored.get(id).and_then(|stored| stored.values.as_ref());
+    (id.clone(), SyncChange::PutValues(id.clone(), values.clone()), describe_change(before, values))
 }

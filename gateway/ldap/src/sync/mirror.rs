@@ -6,14 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use securanet_gateway::{
+    client::StoreClient,
     model::source::{EntryId, SourceKind},
     source::{SourceFault, Step},
 };
 
-use super::{
-    changes::Position,
-    read::{Reading, Scope},
-};
+use super::{changes::Position, read::Reading, scope::Scope, store_fault};
 use crate::{
     connection::{Budget, LdapError},
     entry::{Dn, Entry},
@@ -21,15 +19,18 @@ use crate::{
     servers::{Reader, Servers},
 };
 
-/// Ids in one search filter.
-const IDS_PER_SEARCH: usize = 100;
 /// With more changed entries, a full read costs the server less.
 const CHANGES_MAX: usize = 2000;
 
 /// A copy of a source.
 #[derive(Debug)]
 pub(super) struct Mirror {
+    /// The entries that the search base and the filter choose.
     pub(super) entries: BTreeMap<EntryId, Entry>,
+    /// Other entries of the domain: those that the chosen ones name, and the users of linked accounts.
+    pub(super) outside: BTreeMap<EntryId, Entry>,
+    /// The users of linked accounts that the domain did not have at the last full read.
+    pub(super) deleted: BTreeSet<EntryId>,
     /// `None`: all users get accounts.
     pub(super) scope: Option<Scope>,
     pub(super) position: Position,
@@ -46,7 +47,60 @@ pub(super) enum Update {
 }
 
 impl Mirror {
-    /// Reads all entries.
+    /// The entry with this id, chosen or not.
+    pub(super) fn get(&self, id: &EntryId) -> Option<&Entry> {
+        self.entries.get(id).or_else(|| self.outside.get(id))
+    }
+
+    /// All entries, chosen or not.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Entry> + Clone {
+        self.entries.values().chain(self.outside.values())
+    }
+
+    /// Reads the chosen entries, and the others that a run needs.
+    pub(super) async fn read_for_run(
+        servers: &Servers,
+        reader: &mut Reader,
+        store: &StoreClient,
+    ) -> Result<Self, SourceFault> {
+        let stored = store.source_entries(&servers.source.name).await.map_err(store_fault)?;
+        let linked = stored.into_iter().filter(|entry| entry.account.is_some()).map(|entry| entry.id).collect();
+        let mut mirror = Self::read(servers, reader).await?;
+        let mut reading =
+            Reading { connection: &mut reader.connection, schema: &servers.schema, budget: Budget::LARGE };
+        let read = mirror.read_outside(&mut reading, linked).await;
+        read.map_err(|error| servers.fault(&reader.server, Step::Search, &error))?;
+        Ok(mirror)
+    }
+
+    async fn read_outside(
+        &mut self,
+        reading: &mut Reading<'_>,
+        mut linked: BTreeSet<EntryId>,
+    ) -> Result<(), LdapError> {
+        let mut seen: HashSet<Dn> = self.entries.values().map(|entry| entry.dn.clone()).collect();
+        let named = self.entries.values().flat_map(|entry| entry.references.all());
+        let mut open: Vec<Dn> = named.filter(|dn| is_new(&mut seen, dn)).cloned().collect();
+        while !open.is_empty() {
+            let found = reading.by_dns(&self.domain, &open).await?;
+            let members = found.iter().flat_map(|entry| &entry.references.members);
+            open = members.filter(|dn| is_new(&mut seen, dn)).cloned().collect();
+            self.add_outside(found);
+        }
+        linked.retain(|id| self.get(id).is_none());
+        let found = reading.by_ids(&self.domain, &Filter::any(), &linked).await?;
+        self.add_outside(found);
+        linked.retain(|id| self.get(id).is_none());
+        self.deleted = linked;
+        Ok(())
+    }
+
+    fn add_outside(&mut self, mut found: Vec<Entry>) {
+        found.retain(|entry| !self.entries.contains_key(&entry.id));
+        self.outside.extend(found.into_iter().map(|entry| (entry.id.clone(), entry)));
+    }
+
+    /// Reads the chosen entries.
     pub(super) async fn read(servers: &Servers, reader: &mut Reader) -> Result<Self, SourceFault> {
         let read = Self::try_read(servers, reader).await;
         read.map_err(|error| servers.fault(&reader.server, Step::Search, &error))
@@ -65,6 +119,8 @@ impl Mirror {
         };
         Ok(Self {
             entries: entries.into_iter().map(|entry| (entry.id.clone(), entry)).collect(),
+            outside: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             scope,
             position,
             domain,
@@ -88,11 +144,15 @@ impl Mirror {
         }
         let schema = &servers.schema;
         let mut reading = Reading { connection: &mut reader.connection, schema, budget: Budget::LARGE };
-        let (filters, mut found) = (ids.iter().map(|id| schema.by_id(id)).collect::<Vec<_>>(), Vec::new());
-        for some in filters.chunks(IDS_PER_SEARCH) {
-            let filter = Filter::And(vec![schema.filter.clone(), Filter::Or(some.to_vec())]);
-            found.extend(reading.entries(&servers.source.mapping.base, filter).await?);
+        let is_watched = |id: &&EntryId| self.outside.contains_key(id) || self.deleted.contains(id);
+        let watched: Vec<&EntryId> = ids.iter().filter(is_watched).collect();
+        let outside = reading.by_ids(&self.domain, &Filter::any(), watched.iter().copied()).await?;
+        if outside.len() != watched.iter().filter(|id| self.outside.contains_key(id)).count()
+            || outside.iter().any(|entry| self.outside.get(&entry.id) != Some(entry))
+        {
+            return Ok(Update::NeedsFullRead);
         }
+        let found = reading.by_ids(&servers.source.mapping.base, &schema.filter, &ids).await?;
         let update = self.merge(&ids, found);
         if update != Update::NeedsFullRead {
             self.position = position;
@@ -111,6 +171,7 @@ impl Mirror {
             return Update::Unchanged;
         }
         if self.has_unknown_reference(&found)
+            || found.iter().any(|entry| self.outside.contains_key(&entry.id))
             || self.scope.is_some() && found.iter().any(|entry| self.is_renamed(entry))
         {
             return Update::NeedsFullRead;
@@ -118,8 +179,8 @@ impl Mirror {
         let renamed = found.iter().filter(|entry| self.is_renamed(entry));
         let renamed: HashMap<Dn, Dn> =
             renamed.map(|entry| (self.entries[&entry.id].dn.clone(), entry.dn.clone())).collect();
-        for dn in self.entries.values_mut().flat_map(|entry| entry.references.all_mut()).filter(|_| !renamed.is_empty())
-        {
+        let all = self.entries.values_mut().chain(self.outside.values_mut());
+        for dn in all.flat_map(|entry| entry.references.all_mut()).filter(|_| !renamed.is_empty()) {
             if let Some(new) = renamed.get(dn) {
                 dn.clone_from(new);
             }
@@ -135,13 +196,17 @@ impl Mirror {
     /// Whether an entry newly names a DN that no entry has. When an OU is renamed, the entries in it get new DNs and are not
     /// reported.
     fn has_unknown_reference(&self, changed: &[Entry]) -> bool {
-        let known: HashSet<&Dn> = self.entries.values().chain(changed).map(|entry| &entry.dn).collect();
+        let known: HashSet<&Dn> = self.all().chain(changed).map(|entry| &entry.dn).collect();
         changed.iter().any(|entry| {
             let before: HashSet<&Dn> =
                 self.entries.get(&entry.id).into_iter().flat_map(|before| before.references.all()).collect();
             entry.references.all().any(|dn| !known.contains(dn) && !before.contains(dn))
         })
     }
+}
+
+fn is_new(seen: &mut HashSet<Dn>, dn: &Dn) -> bool {
+    !seen.contains(dn) && seen.insert(dn.clone())
 }
 
 /// The top of the tree that has the search base.

@@ -1,18 +1,23 @@
 //! Synchronises the users, groups and contacts of a source into the directory.
 //!
 //! One gateway at a time has the lease of a source. It keeps a copy of the entries in memory ([`mirror`]), compares all of
-//! them with the directory after each change ([`plan`], [`relations`]), and writes the differences ([`apply`]). Nothing but
+//! them with the directory after each change ([`plan`], [`claims`], [`groups`], [`relations`]), and writes the differences ([`apply`]). Nothing but
 //! the lease is handed over: another gateway begins with a full read, and finds nothing left to do for what was applied.
 
 mod apply;
 mod cards;
 mod changes;
+mod claims;
 mod domains;
+mod groups;
 mod mirror;
 mod plan;
 pub(crate) mod publication;
 mod read;
+mod references;
 mod relations;
+mod removals;
+mod scope;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -85,7 +90,7 @@ async fn keep_lease(ldap: &Ldap, servers: &Servers) {
 
 /// What a full run would do now.
 pub(crate) async fn dry_run(books: &AddressBooks, servers: &Servers) -> Result<SyncReport, SourceFault> {
-    let mirror = Mirror::read(servers, &mut servers.open().await?).await?;
+    let mirror = Mirror::read_for_run(servers, &mut servers.open().await?, books.store()).await?;
     let run = Run { store: books.store(), source: &servers.source, mirror: &mirror, by: None, allow_removals: false };
     let mut report = run.execute().await.map_err(store_fault)?;
     cards::update(books, (&servers.source, &mirror), true, &mut report).await.map_err(store_fault)?;

@@ -1,12 +1,9 @@
-//! Compares the entries of a source with those of the directory: what each must be here, and what conflicts. Pure.
-//!
-//! An entry in conflict keeps its addresses; the state and the password of its user still apply, so that a conflict never
-//! keeps a disabled user logged in.
+//! Compares the entries of a source with those of the directory: what each must be here, before conflicts are known. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use securanet_gateway::model::{
-    AccountId, Address, UnixMillis,
+    Address, UnixMillis,
     source::{EntryId, EntryKind, EntryValues, StoredEntry, User, UserState},
 };
 
@@ -15,10 +12,6 @@ use crate::entry::{Class, Entry};
 
 /// How long mail for a user who has lost the mailbox on Exchange is deferred, before the address is unknown.
 const MOVING_MILLIS: u64 = 24 * 3_600_000;
-/// Earlier main addresses that an account keeps.
-const FORMER_ADDRESSES_MAX: usize = 16;
-/// A run may remove this many entries, or this share of them in percent.
-const REMOVALS_ALLOWED: (usize, usize) = (3, 5);
 
 /// The entries of the directory.
 pub(super) type Stored = BTreeMap<EntryId, StoredEntry>;
@@ -29,6 +22,8 @@ pub(super) struct Inputs<'a> {
     pub(super) stored: &'a Stored,
     pub(super) domains: &'a Domains,
     pub(super) has_route: bool,
+    /// Whether the cluster's level has rules for senders.
+    pub(super) has_sender_rules: bool,
     pub(super) now: UnixMillis,
 }
 
@@ -41,6 +36,8 @@ pub(super) struct Plan {
     pub(super) notes: Vec<String>,
     /// Entries on Exchange that are left out because there is no route.
     pub(super) skipped: usize,
+    /// The users of accounts that still exist in the source, but not among the chosen entries.
+    pub(super) left: BTreeSet<EntryId>,
 }
 
 impl Inputs<'_> {
@@ -58,8 +55,15 @@ impl Inputs<'_> {
                 values => plan.values.extend(values.map(|values| (entry.id.clone(), values))),
             }
         }
+        // A list or a forwarding can name an address on Exchange only if that exists here.
+        for entry in self.mirror.outside.values().filter(|entry| self.has_route && !entry.recipient.is_unreadable) {
+            let is_on_exchange = |values: &EntryValues| matches!(values.kind, EntryKind::Elsewhere | EntryKind::Moving);
+            plan.values.extend(self.values_of(entry).filter(is_on_exchange).map(|values| (entry.id.clone(), values)));
+        }
         for (id, stored) in self.stored.iter().filter(|(_, stored)| stored.account.is_some()) {
-            plan.values.entry(id.clone()).or_insert_with(|| missing(stored));
+            if !plan.values.contains_key(id) {
+                self.deactivate(stored, &mut plan);
+            }
         }
         let note = |(domain, addresses): (_, Vec<&Address>)| {
             format!(
@@ -73,6 +77,23 @@ impl Inputs<'_> {
         plan
     }
 
+    /// Only the account of a deleted user is removed after the retention; one whose user still exists is disabled.
+    fn deactivate(&self, stored: &StoredEntry, plan: &mut Plan) {
+        let (mut values, entry) = (retained(stored), self.mirror.get(&stored.id));
+        if let EntryKind::User(user) = &mut values.kind {
+            user.state = if entry.is_some() { UserState::Disabled } else { UserState::Missing };
+            user.is_on_exchange = self.has_route && entry.is_some_and(|entry| self.domains.is_on_exchange(entry));
+        }
+        if entry.is_some() {
+            plan.left.insert(stored.id.clone());
+            plan.notes.push(format!(
+                "{} is disabled: its user has left the search base, the filter or the group; it stays until you remove it",
+                describe(&values)
+            ));
+        }
+        plan.values.insert(stored.id.clone(), values);
+    }
+
     fn values_of(&self, entry: &Entry) -> Option<EntryValues> {
         let stored = self.stored.get(&entry.id);
         let account = stored.and_then(|stored| stored.account.as_ref());
@@ -82,9 +103,9 @@ impl Inputs<'_> {
             Class::Contact => self.contact(entry, &mut addresses)?,
             Class::User if addresses.is_empty() && account.is_none() => return self.moving(stored?),
             Class::User if account.is_some() || !is_on_exchange => {
-                let is_in_scope = self.mirror.scope.as_ref().is_none_or(|scope| scope.members.contains(&entry.dn));
+                let is_in_scope = self.mirror.scope.as_ref().is_none_or(|scope| scope.contains(entry));
                 if let Some(stored) = stored.filter(|_| addresses.is_empty()) {
-                    addresses = missing(stored).addresses;
+                    addresses = retained(stored).addresses;
                 }
                 (is_in_scope || is_on_exchange).then(|| EntryKind::User(self.user(entry, is_on_exchange)))?
             }
@@ -114,16 +135,21 @@ impl Inputs<'_> {
         Some(EntryKind::Contact(target))
     }
 
-    fn user(&self, entry: &Entry, is_on_exchange: bool) -> User {
+    /// The state that the source gives a user.
+    pub(super) fn state(&self, entry: &Entry) -> UserState {
         let is_disabled = entry.is_disabled || entry.expires.is_some_and(|expires| expires <= self.now);
+        match (is_disabled, entry.is_shared) {
+            (false, _) => UserState::Enabled,
+            (true, true) => UserState::Shared,
+            (true, false) => UserState::Disabled,
+        }
+    }
+
+    fn user(&self, entry: &Entry, is_on_exchange: bool) -> User {
         User {
             display_name: entry.display_name.clone(),
             login_names: entry.login_names.clone(),
-            state: match (is_disabled, entry.is_shared) {
-                (false, _) => UserState::Enabled,
-                (true, true) => UserState::Shared,
-                (true, false) => UserState::Disabled,
-            },
+            state: self.state(entry),
             is_on_exchange: is_on_exchange && self.has_route,
             password_set: entry.password_set,
         }
@@ -141,80 +167,24 @@ impl Inputs<'_> {
     }
 
     /// The entry that has each address now, by canonical address.
-    fn holders(&self) -> HashMap<String, &EntryId> {
+    pub(super) fn holders(&self) -> HashMap<String, &EntryId> {
         let of_entries = self.stored.values().flat_map(|stored| Some((stored.values.as_ref()?, &stored.id)));
         of_entries
             .flat_map(|(values, id)| values.all_addresses().map(move |address| (address.canonical(), id)))
             .collect()
     }
 
-    /// The wanted addresses that no entry has now.
+    /// The local addresses that entries want or lead to, and that no entry has now.
     pub(super) fn new_addresses(&self, plan: &Plan) -> Vec<Address> {
-        let holders = self.holders();
-        let wanted = plan.values.values().flat_map(|values| &values.addresses);
-        wanted.filter(|address| !holders.contains_key(&address.canonical())).cloned().collect()
-    }
-
-    /// Leaves out what conflicts, and adds earlier main addresses. `existing`: those new addresses that exist here.
-    pub(super) fn resolve_conflicts(&self, plan: &mut Plan, existing: &HashMap<String, Option<AccountId>>) {
-        let (holders, mut claims) = (self.holders(), HashMap::<String, usize>::new());
-        for address in
-            plan.values.values().filter(|values| values.kind != EntryKind::Moving).flat_map(|values| &values.addresses)
-        {
-            *claims.entry(address.canonical()).or_default() += 1;
-        }
-        plan.values.retain(|id, values| {
-            let stored = self.stored.get(id);
-            let account = stored.and_then(|stored| stored.account.as_ref());
-            let conflict = values.addresses.iter().find_map(|address| {
-                let name = address.canonical();
-                match existing.get(&name) {
-                    Some(Some(other)) if account.is_some_and(|own| own.id == *other) => None,
-                    Some(Some(_)) => Some(format!("{address} belongs to an account that is not linked to this entry; link it with `securanet source link`, or remove it")),
-                    Some(None) => Some(format!("{address} is a list, an alias or an address of another source here; remove it here or in the source")),
-                    None if holders.get(&name) == Some(&id) || claims.get(&name) <= Some(&1) => None,
-                    None => Some(format!("{address} belongs to several entries, or to a deleted user whose account is retained; remove it from all but one")),
-                }
-            });
-            let Some(conflict) = conflict else {
-                values.former_addresses = stored.map(|stored| former(stored, &claims)).unwrap_or_default();
-                return values.kind != EntryKind::Moving || values.addresses.iter().all(|address| !claims.contains_key(&address.canonical()));
-            };
-            plan.conflicts.push(format!("{}: {conflict}", describe(values)));
-            unchanged(stored, values).map(|kept| *values = kept).is_some()
+        let named = self.mirror.all().flat_map(|entry| {
+            let forward = entry.recipient.forward_address.iter().flatten();
+            entry.addresses.first().into_iter().chain(&entry.target).chain(forward)
         });
+        let wanted = plan.values.values().flat_map(|values| &values.addresses);
+        let mut seen: HashSet<String> = self.holders().into_keys().collect();
+        let local = wanted.chain(named).filter_map(|address| self.domains.local_form(address));
+        local.filter(|address| seen.insert(address.canonical())).collect()
     }
-
-    /// Why the plan must not be applied: a lost permission or a wrong search base looks like deleted entries.
-    pub(super) fn refusal(&self, plan: &Plan) -> Option<String> {
-        if !self.mirror.entries.values().any(|entry| entry.class == Class::User && !entry.addresses.is_empty()) {
-            return Some("the search found no user with an address".to_owned());
-        }
-        // The removal of published contacts has had its own check.
-        let is_own_contact = |stored: &&StoredEntry| {
-            let values =
-                stored.values.as_ref().filter(|values| values.addresses.is_empty() && stored.account.is_none());
-            values.and_then(EntryValues::target).is_some_and(|target| self.domains.local_form(target).is_some())
-        };
-        let counted = self.stored.values().filter(|stored| !is_own_contact(stored));
-        let (accounts, others): (Vec<_>, Vec<_>) = counted.partition(|stored| stored.account.is_some());
-        let deactivated = accounts
-            .iter()
-            .filter(|stored| !is_missing(stored.values.as_ref()) && is_missing(plan.values.get(&stored.id)));
-        let removed = others.iter().filter(|stored| !plan.values.contains_key(&stored.id));
-        [
-            (deactivated.count(), accounts.len(), "deactivate", "linked accounts"),
-            (removed.count(), others.len(), "remove", "other entries"),
-        ]
-        .into_iter()
-        .find(|(count, of, ..)| is_too_many(*count, *of))
-        .map(|(count, of, verb, what)| format!("the run would {verb} {count} of {of} {what}"))
-    }
-}
-
-/// Whether a run needs the operator's permission to remove so many of the entries.
-pub(super) const fn is_too_many(count: usize, of: usize) -> bool {
-    count > REMOVALS_ALLOWED.0 && count * 100 > of * REMOVALS_ALLOWED.1
 }
 
 impl Plan {
@@ -229,7 +199,9 @@ impl Plan {
 
     /// What the source has.
     pub(super) fn summary(&self) -> String {
-        let count = |is: fn(&EntryKind) -> bool| self.values.values().filter(|values| is(&values.kind)).count();
+        let count = |is: fn(&EntryKind) -> bool| {
+            self.values.iter().filter(|(id, values)| is(&values.kind) && !self.left.contains(id)).count()
+        };
         format!(
             "{} users here, {} recipients on Exchange, {} groups, {} contacts",
             count(
@@ -248,44 +220,31 @@ pub(super) const fn is_missing(values: Option<&EntryValues>) -> bool {
     matches!(values, Some(EntryValues { kind: EntryKind::User(User { state: UserState::Missing, .. }), .. }))
 }
 
-/// The values of an account whose user is missing in the source.
-fn missing(stored: &StoredEntry) -> EntryValues {
+/// The values that an account has now.
+pub(super) fn retained(stored: &StoredEntry) -> EntryValues {
     let account = stored.account.iter();
-    let mut values = stored.values.clone().unwrap_or_else(|| EntryValues {
+    stored.values.clone().unwrap_or_else(|| EntryValues {
         addresses: account.clone().map(|account| account.address.clone()).collect(),
         former_addresses: Vec::new(),
         legacy_names: Vec::new(),
         kind: EntryKind::User(User {
             display_name: account.map(|account| account.display_name.as_str()).collect(),
             login_names: Vec::new(),
-            state: UserState::Missing,
+            state: UserState::Enabled,
             is_on_exchange: false,
             password_set: UnixMillis::default(),
         }),
-    });
-    if let EntryKind::User(user) = &mut values.kind {
-        (user.state, user.is_on_exchange) = (UserState::Missing, false);
-    }
-    values
+    })
 }
 
-/// What an entry in conflict keeps; `None` if it is new.
+/// What an entry keeps if the directory refuses its change; `None` if it is new.
 pub(super) fn unchanged(stored: Option<&StoredEntry>, wanted: &EntryValues) -> Option<EntryValues> {
     match (stored?, &wanted.kind) {
         (stored @ StoredEntry { account: Some(_), .. }, EntryKind::User(_)) => {
-            Some(EntryValues { kind: wanted.kind.clone(), ..missing(stored) })
+            Some(EntryValues { kind: wanted.kind.clone(), ..retained(stored) })
         }
         (stored, _) => stored.values.clone(),
     }
-}
-
-/// The earlier main addresses of an account that no entry claims, newest first.
-fn former(stored: &StoredEntry, claims: &HashMap<String, usize>) -> Vec<Address> {
-    let main = stored.account.iter().map(|account| &account.address);
-    let earlier = main.chain(stored.values.iter().flat_map(|values| &values.former_addresses));
-    let mut seen = BTreeSet::new();
-    let is_kept = |address: &&Address| !claims.contains_key(&address.canonical()) && seen.insert(address.canonical());
-    earlier.filter(is_kept).take(FORMER_ADDRESSES_MAX).cloned().collect()
 }
 
 /// An entry in reports: `account ann@example.org`.
@@ -295,7 +254,7 @@ pub(super) fn describe(values: &EntryValues) -> String {
         EntryKind::List => "list",
         EntryKind::Contact(_) => "contact",
         EntryKind::Elsewhere => "Exchange recipient",
-        EntryKind::Moving => "moving recipient",
+        EntryKind::Moving => "deferred recipient",
     };
     format!("{kind} {}", values.target().map(ToString::to_string).unwrap_or_default())
 }

@@ -1,12 +1,11 @@
 //! Reads entries completely: with paging, and with range retrieval for attributes with many values (MS-ADTS 3.1.1.3.1.3.3).
 
-use std::collections::HashSet;
-
 use securanet_gateway::model::source::{EntryId, SourceKind};
 
+use super::scope::{GROUP_CLASSES, Group, Scope};
 use crate::{
     connection::{Budget, Connection, LdapError},
-    entry::{self, Class, Dn, Entry},
+    entry::{Dn, Entry},
     grammar::{
         Malformed,
         filter::Filter,
@@ -19,14 +18,10 @@ use crate::{
 /// Values in a range. Active Directory returns at most 1,500.
 const RANGE_VALUES: usize = 1000;
 
-/// The members of the group whose users get accounts.
-#[derive(Debug, Default)]
-pub(super) struct Scope {
-    /// Direct and indirect members.
-    pub(super) members: HashSet<Dn>,
-    /// The group and the groups in it.
-    pub(super) groups: HashSet<EntryId>,
-}
+/// Ids or DNs in one search filter.
+const NAMES_PER_SEARCH: usize = 100;
+/// `referral`, `noSuchObject`, `invalidDNSyntax`, `insufficientAccessRights`: the server cannot show this entry.
+const NOT_VISIBLE: [i64; 4] = [10, Outcome::NO_SUCH_OBJECT, 34, 50];
 
 /// One entry, which must exist and be visible.
 pub(crate) async fn read_entry(
@@ -48,43 +43,60 @@ pub(super) struct Reading<'a> {
 impl Reading<'_> {
     /// All entries below a base that match a filter.
     pub(super) async fn entries(&mut self, base: &str, filter: Filter) -> Result<Vec<Entry>, LdapError> {
-        let raw = self.raw_entries(base, filter, self.schema.all(), |raw, schema| Entry::read(&raw, schema)).await?;
+        let raw = self.raw_entries(Search::below(base, filter, &self.schema.all()), Entry::read).await?;
         // Without its id an entry would count as deleted.
         raw.into_iter()
             .collect::<Option<_>>()
             .ok_or(Malformed("an entry has no id; check the attribute of the field id").into())
     }
 
+    /// Those entries below a base that have these ids and match a filter.
+    pub(super) async fn by_ids<'i>(
+        &mut self,
+        base: &str,
+        filter: &Filter,
+        ids: impl IntoIterator<Item = &'i EntryId>,
+    ) -> Result<Vec<Entry>, LdapError> {
+        let (filters, mut found) = (ids.into_iter().map(|id| self.schema.by_id(id)).collect::<Vec<_>>(), Vec::new());
+        for some in filters.chunks(NAMES_PER_SEARCH) {
+            found.extend(self.entries(base, Filter::And(vec![filter.clone(), Filter::Or(some.to_vec())])).await?);
+        }
+        Ok(found)
+    }
+
+    /// Those entries with these DNs that the server has and shows with their id.
+    pub(super) async fn by_dns(&mut self, domain: &str, dns: &[Dn]) -> Result<Vec<Entry>, LdapError> {
+        let attributes = self.schema.all();
+        let searches: Vec<Search> = if self.schema.kind == SourceKind::ActiveDirectory {
+            let any = |some: &[Dn]| some.iter().map(|dn| Filter::equal("distinguishedName", dn.as_str())).collect();
+            dns.chunks(NAMES_PER_SEARCH).map(|some| Search::below(domain, Filter::Or(any(some)), &attributes)).collect()
+        } else {
+            dns.iter().map(|dn| Search::entry(dn.as_str(), &attributes)).collect()
+        };
+        let mut found = Vec::new();
+        for search in searches {
+            match self.raw_entries(search, Entry::read).await {
+                Ok(entries) => found.extend(entries.into_iter().flatten()),
+                Err(LdapError::Refused(outcome)) if NOT_VISIBLE.contains(&outcome.code) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
+    }
+
     /// The direct and indirect members of a group. All groups of the domain are read, in one search.
     pub(super) async fn scope(&mut self, domain: &str, group: &str) -> Result<Scope, LdapError> {
-        let (id, members) = (self.schema.of(Field::Id), self.schema.of(Field::Members));
         let root = Dn::new(&read_entry(self.connection, group, &["objectClass"]).await?.dn);
-        let classes = ["group", "groupOfNames", "groupOfUniqueNames"].map(|class| Filter::equal("objectClass", class));
-        let read = |raw: RawEntry, schema: &Schema| {
-            let members: Vec<Dn> = raw.texts(schema.of(Field::Members)).map(Dn::new).collect();
-            (entry::class(&raw) == Class::Group).then(|| (Dn::new(&raw.dn), (entry::id(&raw, schema), members)))
-        };
-        let groups =
-            self.raw_entries(domain, Filter::Or(classes.into()), vec![id, members, "objectClass"], read).await?;
-        let mut groups: std::collections::HashMap<_, _> = groups.into_iter().flatten().collect();
-        let (mut scope, mut open) = (Scope::default(), vec![root]);
-        while let Some(dn) = open.pop() {
-            let Some((id, members)) = groups.remove(&dn) else { continue };
-            scope.groups.extend(id);
-            scope.members.extend(members.iter().cloned());
-            open.extend(members);
-        }
-        Ok(scope)
+        let classes = GROUP_CLASSES.map(|class| Filter::equal("objectClass", class));
+        let search = Search::below(domain, Filter::Or(classes.into()), &Group::attributes(self.schema));
+        Ok(Scope::of(root, self.raw_entries(search, Group::read).await?))
     }
 
     async fn raw_entries<T>(
         &mut self,
-        base: &str,
-        filter: Filter,
-        attributes: Vec<&str>,
-        convert: impl Fn(RawEntry, &Schema) -> T,
+        mut search: Search,
+        convert: impl Fn(&RawEntry, &Schema) -> T,
     ) -> Result<Vec<T>, LdapError> {
-        let mut search = Search::below(base, filter, &attributes);
         if self.schema.kind == SourceKind::ActiveDirectory {
             let members = search.attributes.iter_mut().filter(|name| *name == self.schema.of(Field::Members));
             members.for_each(|name| *name = ranged(name, 0));
@@ -95,7 +107,7 @@ impl Reading<'_> {
             (page, cookie) = self.connection.next_page((&search, None), cookie, &mut self.budget).await?;
             for mut raw in page {
                 match take_ranges(&mut raw) {
-                    rest if rest.is_empty() => all.push(convert(raw, self.schema)),
+                    rest if rest.is_empty() => all.push(convert(&raw, self.schema)),
                     rest => incomplete.push((raw, rest)),
                 }
             }
@@ -105,7 +117,7 @@ impl Reading<'_> {
         }
         // Only now: some servers allow no other search between two pages.
         for (raw, rest) in incomplete {
-            all.push(convert(self.complete(raw, rest).await?, self.schema));
+            all.push(convert(&self.complete(raw, rest).await?, self.schema));
         }
         Ok(all)
     }

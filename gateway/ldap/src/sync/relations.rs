@@ -1,113 +1,185 @@
-//! Resolves the DNs in entries to addresses: members, owners, permitted senders, forwarding and delegates. Pure.
+//! What each entry must have here that refers to other entries: members, owner, senders, forwarding and delegates. Pure.
+//!
+//! A reference that cannot be applied is reported, never left out in silence.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
 
 use securanet_gateway::model::{
     Address,
     directory::Forwarding,
-    limits::GROUP_MEMBERS_MAX,
-    source::{EntryId, EntryKind, EntryValues, Relations, Restriction},
+    source::{EntryId, EntryKind, EntryValues, Relations, Restriction, SenderRules},
 };
 
-use super::{Domains, mirror::Mirror, plan::describe};
-use crate::entry::{Dn, Entry};
+use super::{
+    claims::Existing,
+    groups::Groups,
+    plan::{Inputs, describe},
+    references::{Known, Target, sorted},
+};
+use crate::entry::Entry;
 
-/// The relations that the entries with these values must have, and the lists that are left as they are.
-pub(super) fn plan(
-    mirror: &Mirror,
-    values: &BTreeMap<EntryId, EntryValues>,
-    domains: &Domains,
-) -> (BTreeMap<EntryId, Relations>, Vec<String>) {
-    let present = mirror.entries.values().filter_map(|entry| Some((entry, values.get(&entry.id)?)));
-    let known = Known::new(present.clone());
-    let (mut wanted, mut conflicts) = (BTreeMap::new(), Vec::new());
-    for (entry, values) in present {
-        let relations = match values.kind {
-            EntryKind::User(_) => Ok(known.of_user(entry)),
-            EntryKind::List => known.of_list(entry, domains),
-            EntryKind::Contact(_) | EntryKind::Elsewhere | EntryKind::Moving => continue,
+/// The relations and rules that the entries must have.
+#[derive(Default)]
+pub(super) struct Wanted {
+    /// Entries that are missing here keep theirs.
+    pub(super) relations: BTreeMap<EntryId, Relations>,
+    /// Likewise; `None`: the entry accepts all senders.
+    pub(super) rules: BTreeMap<EntryId, Option<SenderRules>>,
+    pub(super) conflicts: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+/// What the entries with these values must have.
+pub(super) fn plan(inputs: &Inputs<'_>, values: &BTreeMap<EntryId, EntryValues>, existing: &Existing) -> Wanted {
+    let known = Known::new(inputs, values, existing);
+    let (groups, mut wanted) = (Groups::new(&known), Wanted::default());
+    for (entry, values) in inputs.mirror.entries.values().filter_map(|entry| Some((entry, values.get(&entry.id)?))) {
+        let mut of = Of { known: &known, entry, conflicts: Vec::new(), notes: Vec::new() };
+        let (relations, is_here) = match &values.kind {
+            EntryKind::User(user) => (Some(of.user()), !user.is_on_exchange),
+            EntryKind::List => (of.list(&groups), true),
+            EntryKind::Contact(_) => (None, !values.addresses.is_empty()),
+            EntryKind::Elsewhere | EntryKind::Moving => (None, false),
         };
-        match relations {
-            Ok(relations) => drop(wanted.insert(entry.id.clone(), relations)),
-            Err(conflict) => conflicts.push(format!("{}: {conflict}", describe(values))),
+        wanted.relations.extend(relations.map(|relations| (entry.id.clone(), relations)));
+        if inputs.has_sender_rules {
+            wanted.rules.insert(entry.id.clone(), if is_here { of.rules() } else { None });
+        } else if values.kind != EntryKind::List && has_rules(entry) {
+            of.conflicts.push("its restrictions apply only after the upgrade of all nodes".to_owned());
+        }
+        if let Some(restriction) = entry.recipient.unsupported {
+            of.conflicts.push(format!("{restriction}, which only Exchange can enforce; its mail is delivered"));
+        }
+        if is_here {
+            let line = |text| format!("{}: {text}", describe(values));
+            wanted.conflicts.extend(of.conflicts.into_iter().map(line));
+            wanted.notes.extend(of.notes.into_iter().map(line));
         }
     }
-    (wanted, conflicts)
+    wanted
 }
 
-/// The entries that exist here.
-struct Known<'a> {
-    by_dn: HashMap<&'a Dn, (&'a Entry, &'a EntryValues)>,
-    /// For each list, the lists among its members.
-    nested: HashMap<&'a Dn, Vec<&'a Dn>>,
+fn has_rules(entry: &Entry) -> bool {
+    entry.is_internal_only || !entry.references.senders.is_empty() || !entry.references.refused.is_empty()
 }
 
-impl<'a> Known<'a> {
-    fn new(present: impl Iterator<Item = (&'a Entry, &'a EntryValues)>) -> Self {
-        let present = present.filter(|(_, values)| values.kind != EntryKind::Moving);
-        let by_dn: HashMap<_, _> = present.map(|(entry, values)| (&entry.dn, (entry, values))).collect();
-        let is_list = |dn: &&Dn| by_dn.get(*dn).is_some_and(|(_, values)| values.kind == EntryKind::List);
-        let lists = by_dn.iter().filter(|(dn, _)| is_list(dn));
-        let nested =
-            lists.map(|(dn, (entry, _))| (*dn, entry.references.members.iter().filter(is_list).collect())).collect();
-        Self { by_dn, nested }
+/// The relations of one entry, and what is wrong with them.
+struct Of<'a> {
+    known: &'a Known<'a>,
+    entry: &'a Entry,
+    conflicts: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl<'a> Of<'a> {
+    fn user(&mut self) -> Relations {
+        let forwarding = self.forwarding().unwrap_or_else(|reason| {
+            self.conflicts.push(format!("its mail is not forwarded and stays in the mailbox: {reason}"));
+            None
+        });
+        Relations::User { quota_bytes: self.entry.quota_bytes, forwarding, delegates: self.delegates() }
     }
 
-    /// The addresses of those entries that exist here, sorted, so that their order in the source does not matter.
-    fn addresses<'d>(&self, dns: impl IntoIterator<Item = &'d Dn>) -> Vec<Address> {
-        let targets = dns.into_iter().filter_map(|dn| self.by_dn.get(dn)?.1.target());
-        targets
-            .map(|address| (address.canonical(), address.clone()))
-            .collect::<BTreeMap<_, _>>()
-            .into_values()
-            .collect()
+    /// As in Exchange, `altRecipient` outranks `ForwardingSmtpAddress`.
+    fn forwarding(&self) -> Result<Option<Forwarding>, String> {
+        let (known, entry) = (self.known, self.entry);
+        let to = match (entry.references.forward.first(), &entry.recipient.forward_address) {
+            (Some(dn), _) => match known.target(dn) {
+                Target::Address(_, address) => vec![address],
+                Target::Group(group) => self.forwarding_to_group(group)?,
+                Target::NoRecipient => return Err(format!("{} receives no mail", dn.as_str())),
+                Target::Unresolved(reason) => return Err(reason),
+            },
+            (None, Some(Ok(address))) => {
+                vec![known.reachable(address).ok_or_else(|| format!("{address} does not exist"))?]
+            }
+            (None, Some(Err(text))) => return Err(format!("{text:?} is not a valid address")),
+            (None, None) => return Ok(None),
+        };
+        let is_own = |address: &Address| {
+            known.values(entry).is_some_and(|values| values.all_addresses().any(|own| own == address))
+        };
+        let (own, to): (Vec<_>, Vec<_>) = to.into_iter().partition(is_own);
+        Ok((!to.is_empty()).then_some(Forwarding { to, keep: entry.keeps_copy || !own.is_empty() }))
     }
 
-    fn of_user(&self, entry: &Entry) -> Relations {
-        let to = self.addresses(entry.references.forward.iter().filter(|dn| **dn != entry.dn));
-        let has_account =
-            |dn: &&Dn| self.by_dn.get(*dn).is_some_and(|(_, values)| matches!(values.kind, EntryKind::User(_)));
-        Relations::User {
-            quota_bytes: entry.quota_bytes,
-            forwarding: (!to.is_empty()).then_some(Forwarding { to, keep: entry.keeps_copy }),
-            delegates: self.addresses(entry.references.delegates.iter().filter(has_account)),
+    /// The directory refuses a forwarding to a list that contains the user, so that one goes to the members.
+    fn forwarding_to_group(&self, group: &'a Entry) -> Result<Vec<Address>, String> {
+        let members = self.known.leaves(&group.references.members);
+        let is_member = members.found.iter().any(|(member, _)| member.id == self.entry.id);
+        let values = self.known.values(group).filter(|values| values.kind != EntryKind::List || !is_member);
+        match (values.and_then(EntryValues::target), members.unresolved.clone()) {
+            (Some(address), _) => Ok(vec![address.clone()]),
+            (None, Some(reason)) => Err(reason),
+            (None, None) => Ok(members.addresses()),
         }
     }
 
-    fn of_list(&self, entry: &'a Entry, domains: &Domains) -> Result<Relations, String> {
-        let below = self.lists_below(&entry.dn);
-        if below.contains(&entry.dn) {
-            return Err("it contains itself through other groups; remove one of these memberships".to_owned());
-        }
-        let lists: Vec<&Entry> = [entry].into_iter().chain(below.iter().map(|dn| self.by_dn[*dn].0)).collect();
-        let members = lists.iter().flat_map(|list| &list.references.members).filter(|dn| self.by_dn.contains_key(dn));
-        if members.count() > GROUP_MEMBERS_MAX {
-            return Err(format!(
-                "it has more than {GROUP_MEMBERS_MAX} members, those of nested groups included; split it"
-            ));
-        }
-        let mut restrictions = Vec::new();
-        for restriction in lists.into_iter().filter_map(|list| self.restriction(list)) {
-            if !restrictions.contains(&restriction) {
-                restrictions.push(restriction);
+    /// Exchange applies the permission of a delegate whose mailbox is there.
+    fn delegates(&mut self) -> Vec<Address> {
+        let (delegates, mut here) = (self.known.leaves(&self.entry.references.delegates), Vec::new());
+        self.notes.extend(delegates.unresolved.map(|reason| format!("a delegate is unresolved: {reason}")));
+        for (delegate, address) in delegates.found {
+            if self.known.values(delegate).is_some_and(|values| matches!(values.kind, EntryKind::User(_))) {
+                here.push(address);
+            } else if !self.known.inputs.domains.is_on_exchange(delegate) {
+                self.notes.push(format!("its delegate {address} has no account of this source"));
             }
         }
-        let owner =
-            self.addresses(&entry.references.owner).into_iter().find(|owner| domains.local.contains(owner.domain()));
-        Ok(Relations::List { owner, members: self.addresses(&entry.references.members), restrictions })
+        sorted(here)
     }
 
-    fn lists_below(&self, list: &'a Dn) -> BTreeSet<&'a Dn> {
-        let (mut below, mut open) = (BTreeSet::new(), vec![list]);
-        while let Some(dn) = open.pop() {
-            open.extend(self.nested.get(dn).into_iter().flatten().filter(|nested| below.insert(**nested)));
+    fn list(&mut self, groups: &Groups<'a>) -> Option<Relations> {
+        // The plan has handed over such lists, unless the directory has refused that or the change of a member.
+        let members = groups.members(self.entry);
+        let members = members.map_err(|reason| self.conflicts.push(format!("it keeps its members: {reason}"))).ok()?;
+        let mut restrictions = Vec::new();
+        if !self.known.inputs.has_sender_rules {
+            // Nodes of the previous release cannot leave out a nested list, so its senders are refused as a whole.
+            for list in [self.entry].iter().chain(groups.below(self.entry)).filter(|list| has_rules(list)) {
+                let restriction = Restriction { senders: self.permitted(list) };
+                if !restrictions.contains(&restriction) {
+                    restrictions.push(restriction);
+                }
+            }
         }
-        below
+        Some(Relations::List { owner: self.owner(), members, restrictions })
     }
 
-    /// If none of the permitted senders exists here, no sender is permitted.
-    fn restriction(&self, list: &Entry) -> Option<Restriction> {
-        let senders = (!list.references.senders.is_empty()).then(|| self.addresses(&list.references.senders));
-        (list.is_internal_only || senders.is_some()).then_some(Restriction { senders })
+    fn owner(&mut self) -> Option<Address> {
+        let mut lacking = None;
+        for dn in &self.entry.references.owner {
+            let address = match self.known.target(dn) {
+                Target::Address(_, address) => Some(address),
+                Target::Group(group) => self.known.values(group).and_then(EntryValues::target).cloned(),
+                Target::NoRecipient => continue,
+                Target::Unresolved(_) => None,
+            };
+            match address.filter(|address| self.known.inputs.domains.local.contains(address.domain())) {
+                Some(address) => return Some(address),
+                None => lacking = Some(dn.as_str()),
+            }
+        }
+        self.notes.extend(lacking.map(|dn| format!("its owner {dn} has no address here, so senders get its bounces")));
+        None
+    }
+
+    /// If none of the permitted senders can be resolved, no sender is permitted.
+    fn permitted(&self, entry: &'a Entry) -> Option<Vec<Address>> {
+        let senders = &entry.references.senders;
+        (!senders.is_empty()).then(|| self.known.senders(senders, true).addresses())
+    }
+
+    fn rules(&mut self) -> Option<SenderRules> {
+        let references = &self.entry.references;
+        let refused = self.known.senders(&references.refused, true);
+        let unresolved = self.known.senders(&references.senders, true).unresolved.or(refused.unresolved.clone());
+        self.conflicts
+            .extend(unresolved.map(|reason| format!("a permitted or refused sender is unresolved: {reason}")));
+        has_rules(self.entry).then(|| SenderRules {
+            needs_authentication: self.entry.is_internal_only,
+            permitted: self.permitted(self.entry),
+            refused: refused.addresses(),
+        })
     }
 }

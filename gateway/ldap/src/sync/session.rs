@@ -150,7 +150,7 @@ impl<'a> Session<'a> {
             None => Update::NeedsFullRead,
         };
         if update == Update::NeedsFullRead {
-            self.mirror = Some(Mirror::read(self.servers, reader).await?);
+            self.mirror = Some(Mirror::read_for_run(self.servers, reader, &self.ldap.store).await?);
             self.next_full_read = now + FULL_READ_PERIOD;
         }
         self.next_poll = Instant::now() + POLL_PERIOD;

@@ -1,6 +1,9 @@
 //! Runs against the real directory engine: what each change of a source does here.
 
+mod addresses;
 mod company;
+mod leavers;
+mod members;
 
 use std::sync::atomic::Ordering;
 
@@ -8,7 +11,7 @@ use securanet_gateway::{
     client::AccountLocation,
     model::{
         account::{AccountAnswer, AccountQuery},
-        directory::{Account, Alias, DirectoryCommand, DirectoryReply, List, Quota},
+        directory::{Account, DirectoryCommand, DirectoryReply, List, Quota},
         outbound::WorkerId,
         policy::Scope,
         sending::SenderPermission,
@@ -49,7 +52,7 @@ async fn each_kind_of_entry_gets_its_addresses() {
         "objectClass: person|objectClass: contact|proxyAddresses: smtp:p@|targetAddress: SMTP:pat@x.example",
     );
     company.put("dyn", "objectClass: msExchDynamicDistributionList|mail: dyn@");
-    company.group("team", "member: ann|member: eve|member: pat|member: unknown");
+    company.group("team", "member: ann|member: eve|member: pat");
     company.group("all", "member: TEAM|member: boss|member: ann");
     let report = company.sync().await;
     assert_eq!(report.summary, "2 users here, 2 recipients on Exchange, 2 groups, 1 contacts");
@@ -89,9 +92,11 @@ async fn user_keeps_the_account_when_renamed_deleted_and_restored() {
     let delegate = company.store.sender_right(account(&company, "boss").await.id, &address("anna")).await;
     assert_eq!(delegate, Ok(SenderPermission::OnBehalf));
     company.delete("ann");
+    company.group("team", "");
     assert_eq!(company.sync().await.changes[0], "deactivate account anna@c.example");
     assert!(account(&company, "anna").await.credential_version > before.credential_version);
     company.put("ann", married);
+    company.group("team", "member: ann");
     company.user("new", "proxyAddresses: SMTP:ann@");
     assert_eq!(company.sync().await.conflicts, [""; 0]);
     assert_eq!(
@@ -128,46 +133,6 @@ async fn mailbox_moves_in_both_directions_and_stays_in_local_lists() {
 }
 
 #[tokio::test]
-async fn conflict_skips_only_its_entry_and_keeps_no_user_logged_in() {
-    let mut company = Company::new(0).await;
-    let own = add_account(&company, "own").await;
-    company.user("ann", "");
-    company.group("one", "member: ann");
-    company.group("two", "member: one");
-    company.sync().await;
-    company.user("ann", "proxyAddresses: smtp:boss@|userAccountControl: 514");
-    company.user("own", "proxyAddresses: smtp:o@");
-    company.user("bob", "");
-    company.group("one", "member: two|member: bob");
-    let conflicts = company.sync().await.conflicts.join("\n");
-    for expected in [
-        "account ann@c.example: boss@c.example belongs to several",
-        "own@c.example belongs to an account that is not linked",
-        "list one@c.example: it contains itself",
-    ] {
-        assert!(conflicts.contains(expected), "{conflicts}");
-    }
-    for (recipient, expected) in [("boss", "boss"), ("two", "ann"), ("bob", "bob"), ("o", "Unknown")] {
-        assert_eq!(company.resolve(recipient).await, expected);
-    }
-    assert_eq!(company.login("ann").await.link.unwrap().state, UserState::Disabled);
-    assert_eq!(company.login("own").await.link, None);
-
-    company
-        .change(DirectoryCommand::CreateAlias(Alias { address: address("o"), target: address("own") }))
-        .await
-        .unwrap();
-    let (source, entry) = (company.source.name.clone(), EntryId::new(b"own").unwrap());
-    company
-        .change(SourceCommand::Link { account: own.id, source, entry, login_names: Vec::new() }.into())
-        .await
-        .unwrap();
-    assert!(!company.sync().await.conflicts.join("\n").contains("own@"));
-    let refusal = company.change(DirectoryCommand::DeleteAlias { address: address("o") }).await.unwrap_err();
-    assert_eq!(refusal, "o@c.example comes from source corp: change it there");
-}
-
-#[tokio::test]
 async fn group_with_too_many_members_is_a_conflict() {
     let mut company = Company::new(0).await;
     let members: Vec<_> = (0..10_001).map(|number| format!("c{number}")).collect();
@@ -182,7 +147,7 @@ async fn group_with_too_many_members_is_a_conflict() {
 }
 
 #[tokio::test]
-async fn run_that_finds_too_few_entries_changes_nothing_unless_allowed() {
+async fn run_that_finds_too_few_entries_removes_nothing_unless_allowed() {
     let mut company = Company::new(0).await;
     (0..99).for_each(|number| company.user(&format!("u{number}"), ""));
     (0..4).for_each(|number| company.group(&format!("g{number}"), "member: boss"));
@@ -249,30 +214,6 @@ async fn quota_and_forwarding_follow_the_source() {
 }
 
 #[tokio::test]
-async fn list_accepts_only_its_permitted_senders_also_through_another_list() {
-    let mut company = Company::new(0).await;
-    ["ann", "bob"].into_iter().for_each(|name| company.user(name, ""));
-    company.user("eve", ON_EXCHANGE);
-    company.group("team", "member: ann|member: eve");
-    company.group("all", "member: bob|msExchRequireAuthToSendTo: TRUE|proxyAddresses: smtp:staff@");
-    company.group("board", "member: bob|authOrig: boss|dLMemSubmitPerms: team");
-    company.group("outer", "member: board");
-    company.sync().await;
-    let senders = [None, Some("bob"), Some("boss"), Some("ann"), Some("eve")];
-    for (list, expected) in
-        [("team", "11111"), ("staff+x@here.c.example", "01111"), ("board", "00111"), ("outer", "00111")]
-    {
-        for (sender, expected) in senders.into_iter().zip(expected.chars()) {
-            assert_eq!(
-                company.rule(list, sender).await == RecipientRule::Normal,
-                expected == '1',
-                "{sender:?} to {list}"
-            );
-        }
-    }
-}
-
-#[tokio::test]
 async fn gateway_that_lost_the_lease_writes_nothing() {
     let company = Company::new(DAY_MILLIS).await;
     let take = SourceCommand::TakeLease(company.source.name.clone(), WorkerId([2; 16]));
@@ -288,7 +229,7 @@ async fn gateway_that_lost_the_lease_writes_nothing() {
 #[tokio::test]
 async fn mirror_follows_renames_and_reads_all_when_in_doubt() {
     let mut company = Company::new(0).await;
-    company.group("team", "member: boss|member: outside");
+    company.group("team", "member: boss");
     let id = |name: &str| [EntryId::new(name.as_bytes()).unwrap()].into();
     let mut boss = company.mirror.entries[&EntryId::new(b"boss").unwrap()].clone();
     assert_eq!(company.mirror.merge(&id("boss"), vec![boss.clone()]), Update::Unchanged);

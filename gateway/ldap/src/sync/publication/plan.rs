@@ -13,7 +13,7 @@ use crate::{
         response::RawEntry,
         update::{Attributes, Update},
     },
-    sync::plan::is_too_many,
+    sync::removals::is_too_many,
 };
 
 /// The attributes that are written.

@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use securanet_engine::Space;
@@ -12,7 +12,7 @@ use securanet_gateway::{
     model::{
         Address, Command, DomainName, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId,
         account::AccountRef,
-        directory::{DirectoryCommand, DirectoryQuery, DirectoryReply, Resolution},
+        directory::{Destinations, DirectoryCommand, DirectoryQuery, DirectoryReply, Resolution},
         level::{Level, Levels},
         outbound::WorkerId,
         request::{Proposal, Topic},
@@ -35,6 +35,8 @@ pub(super) struct Groups {
     pub(super) writes: AtomicU64,
     /// How far the clock of the groups is behind.
     pub(super) behind_millis: AtomicU64,
+    /// Whether a node of the previous release keeps the level down.
+    pub(super) is_upgrading: AtomicBool,
 }
 
 impl Store for Groups {
@@ -75,7 +77,8 @@ impl Store for Groups {
     }
 
     fn levels(&self) -> Arc<Levels> {
-        Arc::new(Levels::new(vec![Level::NEWEST], Vec::new()))
+        let level = if self.is_upgrading.load(Ordering::Relaxed) { Level::SIXTH } else { Level::NEWEST };
+        Arc::new(Levels::new(vec![level], Vec::new()))
     }
 }
 
@@ -110,8 +113,14 @@ impl Company {
                 ..Exchange::default()
             },
         };
-        let mirror =
-            Mirror { entries: [].into(), scope: None, position: Position::DirSync(Vec::new()), domain: String::new() };
+        let mirror = Mirror {
+            entries: [].into(),
+            outside: [].into(),
+            deleted: [].into(),
+            scope: None,
+            position: Position::DirSync(Vec::new()),
+            domain: String::new(),
+        };
         let mut company = Self { store: StoreClient::new(groups.clone()), groups, source, mirror };
         company.store.execute(GroupId::DIRECTORY, vec![Command::RaiseLevel(Level::NEWEST)]).await.unwrap();
         for command in [
@@ -137,7 +146,7 @@ impl Company {
 
     /// Adds or replaces an entry; `@` at the end of a value stands for `@c.example`.
     pub(super) fn put(&mut self, name: &str, lines: &str) {
-        let entry = entry(name, &format!("{lines}|").replace("@|", "@c.example|"));
+        let entry = entry(name, &format!("{lines}|userAccountControl: 512|").replace("@|", "@c.example|"));
         self.mirror.entries.insert(entry.id.clone(), entry);
     }
 
@@ -149,8 +158,14 @@ impl Company {
         self.put(name, &format!("objectClass: group|mail: {name}@|{more}"));
     }
 
+    /// Moves an entry out of the search base.
+    pub(super) fn move_out(&mut self, name: &str) {
+        self.mirror.outside.extend(self.mirror.entries.remove_entry(&EntryId::new(name.as_bytes()).unwrap()));
+    }
+
     pub(super) fn delete(&mut self, name: &str) {
-        self.mirror.entries.remove(&EntryId::new(name.as_bytes()).unwrap());
+        let id = EntryId::new(name.as_bytes()).unwrap();
+        self.mirror.entries.remove(&id).or_else(|| self.mirror.outside.remove(&id));
     }
 
     pub(super) async fn run(&self, by: Option<WorkerId>, allow_removals: bool) -> SyncReport {
@@ -178,6 +193,24 @@ impl Company {
             Resolution::Local(found) => found,
             other => return format!("{other:?}"),
         };
+        self.describe(&found).await
+    }
+
+    /// What becomes of a sender's mail: the rule that refuses it, or the recipients.
+    pub(super) async fn send(&self, to: &str, sender: &str, is_authenticated: bool) -> String {
+        let sender = MailSender { address: Some(address(sender)), is_authenticated };
+        match self.store.admission(&address(to), &sender, Freshness::Now).await.unwrap() {
+            Admission { remaining: Some(found), .. } => self.describe(&found).await,
+            Admission { rule: RecipientRule::Normal | RecipientRule::Elsewhere(..), .. } => self.resolve(to).await,
+            Admission { rule, .. } => format!("{rule:?}"),
+        }
+    }
+
+    pub(super) async fn state(&self, name: &str) -> UserState {
+        self.login(name).await.link.unwrap().state
+    }
+
+    async fn describe(&self, found: &Destinations) -> String {
         let routes = self.store.exchange_routes(&found.onward).await.unwrap();
         let onward = found.onward.iter().zip(routes);
         let onward = onward.map(|(to, route)| {

@@ -127,6 +127,9 @@ pub(crate) struct SourceSettings {
     /// Route to Exchange, from delivery.routing.routes of each node.
     #[arg(long)]
     pub(crate) route: Option<String>,
+    /// Second route to Exchange, only for mail that was submitted here; "" removes it.
+    #[arg(long, value_name = "ROUTE")]
+    pub(crate) trusted_route: Option<String>,
     /// Network from which Exchange connects: 192.0.2.0/28. Repeat for several.
     #[arg(long, value_name = "NETWORK")]
     pub(crate) exchange_network: Option<Vec<String>>,

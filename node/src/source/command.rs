@@ -17,7 +17,7 @@ use crate::{
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// Longer than a gateway needs to take the lease, also from one that has failed.
 const LEASE_PATIENCE: Duration = Duration::from_secs(45);
-const SETTINGS: [(&str, &str); 12] = [
+const SETTINGS: [(&str, &str); 13] = [
     ("kind", "kind"),
     ("servers", "servers"),
     ("reader", "reader"),
@@ -26,6 +26,7 @@ const SETTINGS: [(&str, &str); 12] = [
     ("member of", "member_of"),
     ("attributes", "attributes"),
     ("route", "route"),
+    ("trusted route", "trusted_route"),
     ("Exchange networks", "exchange_networks"),
     ("Exchange certificates", "exchange_certificates"),
     ("second names", "second_names"),
@@ -92,12 +93,17 @@ pub(super) fn lines(value: &Value) -> impl Iterator<Item = String> {
 fn body(settings: &SourceSettings) -> anyhow::Result<Value> {
     let authority = settings.authority.as_deref().map(authority::read).transpose()?;
     let password = settings.reader.as_ref().map(|_| read_password()).transpose()?;
-    Ok(json!({
+    let mut body = json!({
         "kind": settings.kind, "servers": settings.server, "authority": authority, "reader": settings.reader,
         "reader_password": password, "base": settings.base, "filter": settings.filter, "member_of": settings.member_of,
         "attributes": settings.attribute, "route": settings.route, "exchange_networks": settings.exchange_network,
         "exchange_certificates": settings.exchange_certificate, "second_names": settings.second_name,
-    }))
+    });
+    // A node of the previous release refuses a field that it does not know.
+    if let Some(route) = &settings.trusted_route {
+        body["trusted_route"] = json!(route);
+    }
+    Ok(body)
 }
 
 fn show(source: &Value) {
@@ -163,7 +169,8 @@ fn print_findings(run: &Value) {
 }
 
 async fn print_routing(api: &AdminApi, name: &str) -> anyhow::Result<()> {
-    let second_names: Vec<String> = lines(&api.get(&path(name)).await?["second_names"]).collect();
+    let source = api.get(&path(name)).await?;
+    let second_names: Vec<String> = lines(&source["second_names"]).collect();
     ensure!(
         !second_names.is_empty(),
         "source {name} has no second name: `securanet source set {name} --second-name here.DOMAIN`"
@@ -171,5 +178,9 @@ async fn print_routing(api: &AdminApi, name: &str) -> anyhow::Result<()> {
     let second_names: Vec<_> = second_names.iter().filter_map(|pair| pair.split_once('=')).collect();
     let hostname = text(&api.get("/v1/status").await?["hostname"]);
     routing::commands(&hostname, &second_names).iter().for_each(|line| println!("{line}"));
+    if source["trusted_route"].is_null() {
+        println!("# Until the source has a trusted route, Exchange treats the users of this server as outsiders:");
+        println!("#   securanet source set {name} --trusted-route ROUTE");
+    }
     Ok(())
 }

@@ -1,4 +1,10 @@
 //! The commands for the Exchange Management Shell that make Exchange share domains with this server.
+//!
+//! Exchange trusts all mail of an externally secured receive connector, and none of an anonymous one. The gateways send
+//! both kinds, so there are two connectors, on different ports.
+
+/// The port of the trusted connector. Exchange itself uses 25, 465, 475, 587, 717 and 2525.
+const TRUSTED_PORT: u16 = 2526;
 
 /// `second_names`: each name with the domain that it stands for.
 pub(super) fn commands(hostname: &str, second_names: &[(&str, &str)]) -> Vec<String> {
@@ -31,11 +37,21 @@ pub(super) fn commands(hostname: &str, second_names: &[(&str, &str)]) -> Vec<Str
              -RequireTLS $true -TlsAuthLevel DomainValidation -TlsDomain {host}",
             spaces.join(",")
         ),
-        "# Mail from this server, on each Exchange server of the route. List the addresses of all gateways.".to_owned(),
+        "# Mail from this server, on each Exchange server of the routes. List the addresses of all gateways.".to_owned(),
         format!("$gateways = (Resolve-DnsName {host}).IPAddress"),
+        "# The route of --route carries mail from the Internet, which must stay anonymous.".to_owned(),
         "New-ReceiveConnector -Name 'From SecuraNET Mail' -TransportRole FrontendTransport -Usage Custom -Bindings '0.0.0.0:25' \
          -RemoteIPRanges $gateways -AuthMechanism Tls -RequireTLS $true -PermissionGroups AnonymousUsers"
             .to_owned(),
+        format!(
+            "# The route of --trusted-route carries only submitted mail, to port {TRUSTED_PORT}. Exchange takes its senders \
+             for its own users, so open that port for the gateways only."
+        ),
+        format!(
+            "New-ReceiveConnector -Name 'From SecuraNET Mail users' -TransportRole FrontendTransport -Usage Custom \
+             -Bindings '0.0.0.0:{TRUSTED_PORT}' -RemoteIPRanges $gateways -AuthMechanism Tls,ExternalAuthoritative \
+             -RequireTLS $true -PermissionGroups ExchangeServers"
+        ),
     ]);
     lines
 }

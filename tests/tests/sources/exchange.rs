@@ -248,6 +248,54 @@ fn mail_for_exchange_is_relayed_unchanged_and_never_loops() {
 }
 
 #[test]
+fn group_reaches_members_outside_of_the_base_and_only_submitted_mail_is_trusted() {
+    with_directories(|| {
+        let (controller, authority) = (Directory::controller()?, Authority::new());
+        let trusted = format!(
+            "[[delivery.routing.routes]]\nname = 'users'\nrecipient_domains = ['corp.example']\nhosts = ['[{ADDRESS}]:25']\n\
+             helo_name = 'trusted.corp.example'\n"
+        );
+        let server = Server::start_with(Options { config: route(&authority) + &trusted, ..Options::default() }, &[])?;
+        let [inner, far, board] =
+            ["CN=inner", r"CN=Far\, Away", "CN=board,OU=Company"].map(|name| format!("{name},{DOMAIN_DN}"));
+        controller.modify(&format!(
+            "dn: {far}\nchangetype: add\nobjectClass: user\nproxyAddresses: SMTP:printer@corp.example\nmsExchMailboxGuid: 1\n\n\
+             dn: {inner}\nchangetype: add\nobjectClass: group\nmember: {far}\n\n\
+             dn: {board}\nchangetype: add\nobjectClass: group\nmail: board@corp.example\nmsExchRequireAuthToSendTo: TRUE\nmember: {}\n\n\
+             dn: CN=project,OU=Company,{DOMAIN_DN}\nchangetype: add\nobjectClass: group\nmail: project@corp.example\n\
+             member: {inner}\nmember: {board}\n",
+            user_dn(1)
+        ))?;
+        add_source(&server, &controller, &format!("{OPTIONS} --base OU=Company,{DOMAIN_DN} --trusted-route users"))?;
+        ensure!(failure(&server, &["source", "set", "corp", "--route", "users"], "")?.contains("two different routes"));
+        server.cli(&["source", "sync", "corp"], "")?;
+        let exchange = Exchange::start(&controller, &authority, server.port("smtp"), false)?;
+        let project = ["project@corp.example".to_owned()];
+        let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO")?;
+        for line in ["MAIL FROM:<s@remote.example>", "RCPT TO:<project@corp.example> NOTIFY=SUCCESS"] {
+            smtp.expect(line, "250")?;
+        }
+        smtp.expect("DATA", "354")?;
+        smtp.send_data(b"Subject: outside\r\n\r\nx\r\n")?;
+        wait("the outsider's message has arrived", || Ok(exchange.mailbox("printer").len() == 1))?;
+        send(&mut submission(&server, &user(2), WINDOWS_PASSWORD)?.0, &user(2), &project, "inside")?;
+        wait("both have arrived", || {
+            Ok(exchange.mailbox("printer").len() == 2 && !exchange.mailbox("user1").is_empty())
+        })?;
+        ensure!(!exchange.mailbox("user1").concat().contains("Subject: outside"));
+        for message in exchange.mailbox("printer") {
+            ensure!(message.contains("from trusted.corp.example") == message.contains("Subject: inside"), "{message}");
+        }
+        let routing = server.cli(&["source", "routing", "corp"], "")?;
+        ensure!(
+            routing.contains(":2526' -RemoteIPRanges $gateways -AuthMechanism Tls,ExternalAuthoritative"),
+            "{routing}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
 fn unknown_address_is_verified_at_an_exchange_that_rejects_made_up_ones() {
     with_directories(|| {
         let (controller, authority) = (Directory::controller()?, Authority::new());
@@ -255,7 +303,7 @@ fn unknown_address_is_verified_at_an_exchange_that_rejects_made_up_ones() {
         add_source(&server, &controller, OPTIONS)?;
         let set = ["policy", "set", "source.verify_recipients", "true", "--domain", "corp.example"];
         let exchange = Exchange::start(&controller, &authority, server.port("smtp"), false)?;
-        ensure!(failure(&server, &set, "")?.contains("-AddressBookEnabled $true"));
+        ensure!(failure(&server, &set, "")?.contains("advises against recipient filtering on Mailbox servers"));
         drop(exchange);
         let exchange = Exchange::start(&controller, &authority, server.port("smtp"), true)?;
         server.cli(&set, "")?;

@@ -103,13 +103,11 @@ pub(crate) async fn check_verification(api: &Api, domain: Option<&str>) -> Resul
     let made_up = Address::new(&format!("no-such-user-{}", request_id()), DomainName::parse(domain)?)?;
     match access(api)?.verifier.accepts(&route, &made_up).await {
         Ok(false) => Ok(()),
-        Ok(true) => {
-            Err(ApiError::unprocessable(format!("Exchange accepts any address, such as {made_up}")).remedy(format!(
-                "enable its Recipient Lookup: Set-AcceptedDomain -Identity {} -AddressBookEnabled $true; \
-             Set-RecipientFilterConfig -Enabled $true -RecipientValidationEnabled $true",
-                made_up.domain()
-            )))
-        }
+        Ok(true) => Err(ApiError::unprocessable(format!("Exchange accepts any address, such as {made_up}")).remedy(
+            "leave this policy off, and give the missing recipients an entry in the search base; only an Edge Transport \
+             server rejects unknown recipients at RCPT, and Microsoft advises against recipient filtering on Mailbox \
+             servers, where one unknown recipient rejects the whole message",
+        )),
         Err(cause) => Err(ApiError::unprocessable(format!("Exchange gave no answer about an address: {cause}"))
             .remedy(format!("check route {route} of this node"))),
     }

@@ -39,6 +39,8 @@ pub(crate) struct SourceSettings {
     attributes: Option<Vec<String>>,
     /// Name of the route to Exchange.
     route: Option<String>,
+    /// Name of a second route to Exchange, only for mail that was submitted here; an empty text removes it.
+    trusted_route: Option<String>,
     /// Networks from which Exchange connects.
     exchange_networks: Option<Vec<String>>,
     /// SHA-256 fingerprints of Exchange's TLS client certificates.
@@ -67,6 +69,26 @@ impl SourceSettings {
             exchange: Exchange::default(),
         };
         self.apply(empty, routes)
+    }
+
+    /// The trusted route after this change. Mail from the Internet must never take it.
+    pub(super) fn trusted_route(
+        &self,
+        (ordinary, trusted): (Option<&str>, Option<&str>),
+        routes: Option<&[String]>,
+    ) -> Result<Option<String>, ApiError> {
+        let trusted = match self.trusted_route.as_deref().map(str::trim) {
+            None => trusted.map(str::to_owned),
+            Some("") => None,
+            Some(name) => Some(route(name, routes)?),
+        };
+        let changed = self.route.as_deref().map(|name| route(name.trim(), routes)).transpose()?;
+        let ordinary = changed.as_deref().or(ordinary);
+        if trusted.is_some() && (ordinary.is_none() || ordinary == trusted.as_deref()) {
+            return Err(ApiError::unprocessable("the trusted route must not carry mail from the Internet")
+                .remedy("give --route and --trusted-route two different routes"));
+        }
+        Ok(trusted)
     }
 
     pub(super) fn apply(self, before: Source, routes: Option<&[String]>) -> Result<Source, ApiError> {

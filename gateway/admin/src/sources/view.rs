@@ -30,6 +30,8 @@ pub(crate) struct SourceView {
     attributes: Vec<String>,
     /// Route to Exchange.
     route: Option<String>,
+    /// Route to Exchange for mail that was submitted here.
+    pub(super) trusted_route: Option<String>,
     /// Networks from which Exchange connects.
     exchange_networks: Vec<String>,
     /// Fingerprints of Exchange's client certificates.
@@ -92,6 +94,7 @@ impl SourceView {
             member_of: mapping.member_of,
             attributes: mapping.attributes.iter().map(|(field, name)| format!("{field}={name}")).collect(),
             route: exchange.route,
+            trusted_route: None,
             exchange_networks: exchange.networks.iter().map(ToString::to_string).collect(),
             exchange_certificates: exchange.certificates.iter().map(ToString::to_string).collect(),
             second_names: exchange.second_names.iter().map(|(name, domain)| format!("{name}={domain}")).collect(),

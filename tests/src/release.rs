@@ -7,6 +7,7 @@
 use std::{
     env, fs,
     path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::Context;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 use crate::{dialogue::Dialogue, server::Server};
 
 /// The commit of the previous release, from which tests upgrade clusters; `.ci/release` builds it.
-const PREVIOUS: &str = "88f77b8";
+const PREVIOUS: &str = "cc45e4e";
 
 /// The binary of the previous release, or the one in `SECURANET_PREVIOUS_BINARY`.
 ///
@@ -31,6 +32,14 @@ pub fn previous_binary() -> PathBuf {
     let binary = named.unwrap_or_else(|| cache().join(format!("release-{PREVIOUS}")).join("securanet"));
     assert!(binary.is_file(), "{} does not exist: run .ci/release to build it", binary.display());
     binary
+}
+
+/// The time since the clock with which all fixtures are written: 1 January 2025, 12:00 UTC.
+///
+/// # Errors
+/// When the machine's clock is before 1970.
+pub fn seconds_since_writing() -> anyhow::Result<i64> {
+    Ok(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())? - 1_735_732_800)
 }
 
 /// One command and the response, without parts that change between sessions.

@@ -3,11 +3,14 @@
 //!
 //! Run it once for each release that changes the format on disk, with that release's own binary; the folder is never
 //! created again. The server runs with a clock in the past (Debian's `libfaketime`): a group's clock never goes back,
-//! so a machine whose clock is behind the one in the data could not write.
+//! so a machine whose clock is behind the one in the data could not write. The program runs with that clock too, so that
+//! the certificate of its OpenLDAP server is valid then, and as root in a network of its own.
 //!
 //! ```sh
-//! cargo build -p securanet && cargo run -p securanet-tests --bin fixture -- tests/fixtures/release-N \
-//!     /usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1
+//! cargo build -p securanet -p securanet-tests
+//! unshare --net --pid --fork --mount-proc sh -c 'ip link set lo up &&
+//!     FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME=$((1735732800 - $(date +%s))) \
+//!     LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1 target/debug/fixture tests/fixtures/release-N'
 //! ```
 
 use std::{fs, path::Path, process::Command};
@@ -16,29 +19,29 @@ use anyhow::{Context, bail, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
     random::Random,
-    release::{Fixture, run_commands},
-    server::{Options, Server, address, must},
+    real_ports::wait,
+    release::{Fixture, run_commands, seconds_since_writing},
+    server::{Server, address, must},
+    sources::{Directory, WINDOWS_PASSWORD},
 };
 
-const USAGE: &str = "fixture FOLDER LIBFAKETIME";
-const WHEN: &str = "@2025-01-01 12:00:00";
+const USAGE: &str = "fixture FOLDER";
 /// Not part of the fixture: RocksDB's info log contains paths of this machine; the other files are created at each
 /// start.
 const LEFT_OUT: [&str; 5] = ["LOG", "LOG.old*", "LOCK", "admin-token", "addresses.json"];
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let [folder, faketime] = words.as_slice() else { bail!(USAGE) };
+    let [folder] = words.as_slice() else { bail!(USAGE) };
     let folder = Path::new(folder);
-    ensure!(Path::new(faketime).is_file(), "{faketime} is not there: apt-get install libfaketime");
+    ensure!(seconds_since_writing()?.abs() < 600, "the clock must be that of all fixtures: see this program's source");
     ensure!(!folder.exists(), "{} exists already: a release's folder is created only once", folder.display());
-    let preload = format!("LD_PRELOAD={faketime}");
-    let wrapper = ["env", "TZ=UTC", "FAKETIME_DONT_FAKE_MONOTONIC=1", &format!("FAKETIME={WHEN}"), &preload];
-    let options = Options { wrapper: wrapper.map(str::to_owned).into(), ..Options::default() };
-    let mut server = Server::start_with(options, &["ann", "bob", "cid", "dan"])?;
+    let mut server = Server::start(&["ann", "bob", "cid", "dan"])?;
 
     let device_password = directory(&server)?;
     mail(&server)?;
+    contacts_and_protection(&server)?;
+    source(&server)?;
     // Flushed data is in tables; what is written from here on is only in the log.
     server.terminate()?;
     server.restart()?;
@@ -110,6 +113,43 @@ fn mail(server: &Server) -> anyhow::Result<()> {
     imap.imap_ok("COPY 1,3 \"Work/Über\"")?;
     imap.imap_ok("MOVE 2 Archive")?;
     Ok(())
+}
+
+fn contacts_and_protection(server: &Server) -> anyhow::Result<()> {
+    wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+    server.command("contact add supplier@remote.example --name Supplier --phone +4930123")?;
+    server.command(&format!("contact set {} --department Sales", address("ann")))?;
+    server.command("ban add 198.18.0.0/24 --for 30d --reason scanner")?;
+    server.command("policy set filter.blocked_types exe")?;
+    let mut number = 0;
+    // The policy applies after some seconds; until then the mail is delivered.
+    server.add_account("eve")?;
+    wait("a message is quarantined", || {
+        number += 1;
+        let message = format!(
+            "From: s@remote.example\r\nSubject: blocked {number}\r\nMIME-Version: 1.0\r\n\
+             Content-Type: application/octet-stream; name=\"setup.exe\"\r\n\r\nin quarantine\r\n"
+        );
+        Dialogue::smtp(server.address("smtp"), "EHLO")?.deliver("s@remote.example", &["eve"], &message)?;
+        Ok(server.command("quarantine list")?.contains("s@remote.example"))
+    })
+}
+
+/// Accounts and lists of a source, and the cached verifier of one user.
+fn source(server: &Server) -> anyhow::Result<()> {
+    let ldap = Directory::openldap(3)?;
+    server.command("domain add lib.example")?;
+    let line = format!(
+        "source add lib --kind ldap --server ldap://{} --reader cn=svc-mail,dc=lib,dc=example --authority {}",
+        ldap.address,
+        ldap.authority().display()
+    );
+    server.cli(&line.split(' ').collect::<Vec<_>>(), WINDOWS_PASSWORD)?;
+    server.command("source sync lib")?;
+    let mut imap = Dialogue::connect(server.address("imap"))?;
+    imap.line()?;
+    imap.imap_ok(&format!("LOGIN reader1@lib.example {WINDOWS_PASSWORD}"))?;
+    wait("its users have cards", || Ok(server.command("contact list")?.contains("reader1@lib.example")))
 }
 
 fn later(server: &Server) -> anyhow::Result<()> {

@@ -270,6 +270,11 @@ pub struct Edits {
     pub is_body_replaced: bool,
 }
 
+impl Edits {
+    /// The name in [`Rule::Fixed`] for a message whose changes cannot be made.
+    pub const NOT_MADE: &'static str = "changes of the filter cannot be made";
+}
+
 /// The external filters of a gateway.
 pub trait Filters: Send + Sync {
     /// Begins a transaction; `None` if no filter applies to it.

@@ -78,7 +78,7 @@ pub fn fuzz_filter_reply(data: &[u8]) {
     findings.for_each(|finding| assert!(!finding.result.contains(char::is_control) && finding.result.len() <= 800));
     match milter::reply::parse(data, data.len().is_multiple_of(2)) {
         Ok(milter::reply::Reply::Refuse(_, Some((code, _, text)))) => {
-            assert!((400..600).contains(&code) && !text.contains(char::is_control));
+            assert!((400..600).contains(&code) && !text.contains(|c: char| c.is_control() && c != '\n'));
         }
         Ok(milter::reply::Reply::Change(HeaderChange::Insert(_, field) | HeaderChange::Replace(.., field))) => {
             let mut lines = field.split_inclusive(|byte| *byte == b'\n');

@@ -111,6 +111,7 @@ impl<'a> Commit<'a> {
         if let (Some(collector), Some(sender)) = (&self.smtp.collector, sender) {
             let remote =
                 envelope.recipients.iter().filter(|recipient| matches!(recipient.accepted, Accepted::Remote { .. }));
+            let remote = remote.filter(|recipient| !envelope.added.contains(&recipient.rcpt.recipient));
             collector.note(
                 sender,
                 remote.filter_map(|recipient| Address::parse(&recipient.rcpt.recipient.to_string()).ok()).collect(),
@@ -129,8 +130,8 @@ impl<'a> Commit<'a> {
     }
 
     /// Makes the content durable, once for each tenant.
-    pub(crate) async fn finish(&self, Stored { sinks, changes }: Stored) -> Result<Vec<(TenantId, Ingested)>, Reply> {
-        let mut messages = Vec::with_capacity(sinks.len());
+    pub(crate) async fn finish(&self, stored: Stored) -> Result<Vec<(TenantId, Ingested)>, Reply> {
+        let Stored { sinks, changes, finished: mut messages } = stored;
         for (tenant, sink) in sinks {
             let finished = match tokio::time::timeout(FINISH_TIMEOUT, sink.finish_with(changes.clone())).await {
                 Ok(finished) => finished,

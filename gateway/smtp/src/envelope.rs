@@ -16,7 +16,7 @@ use securanet_gateway::{
 };
 
 use crate::{
-    grammar::{By, ClientName, Hello, Hold, MailFrom, RcptTo, Reply},
+    grammar::{By, ClientName, ForwardPath, Hello, Hold, MailFrom, RcptTo, Reply},
     member_limit::MemberReservation,
     plan::local,
     submission::submitter::Submitter,
@@ -134,6 +134,8 @@ pub(crate) struct Envelope {
     pub(crate) held: Vec<MemberReservation>,
     /// The filters of the transaction, until its content begins.
     pub(crate) filtering: Option<Box<dyn Filtering>>,
+    /// The recipients that milters have added. The submitter must not learn of them.
+    pub(crate) added: Vec<ForwardPath>,
     /// Accounts and forwarding targets of all recipients.
     accounts: usize,
     /// Forwarded messages: one for each sender and forwarding address.
@@ -152,6 +154,7 @@ impl Envelope {
             deliver_by: None,
             held: Vec::new(),
             filtering: None,
+            added: Vec::new(),
             accounts: 0,
             messages: HashSet::new(),
         }
@@ -178,7 +181,16 @@ impl Envelope {
         let (tenants, submitter, outbound_queue) =
             (self.tenants.clone(), self.submitter.clone(), self.outbound_queue.clone());
         let (hold_until, deliver_by) = (self.hold_until, self.deliver_by);
-        Self { recipients, tenants, submitter, outbound_queue, hold_until, deliver_by, ..Self::new(self.mail.clone()) }
+        Self {
+            recipients,
+            tenants,
+            submitter,
+            outbound_queue,
+            hold_until,
+            deliver_by,
+            added: self.added.clone(),
+            ..Self::new(self.mail.clone())
+        }
     }
 
     /// Adds a recipient.

@@ -8,8 +8,11 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 use securanet_gateway::{
     client::StoreClient,
-    inspection::{Filtered, Filtering, Inspection, Report},
-    model::{StoreError, TenantId, content::HeaderChange},
+    inspection::{Edits, Filtered, Filtering, Inspection, Report},
+    model::{
+        StoreError, TenantId,
+        content::{HeaderChange, Ingested},
+    },
     origin::Origin,
     progress::Progress,
     store::ContentSink,
@@ -28,16 +31,19 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for writing one piece.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Size of one write to the store.
-const PIECE_BYTES: usize = 16 * 1024;
+pub(crate) const PIECE_BYTES: usize = 16 * 1024;
 
 /// One sink per tenant.
 pub(crate) type Sinks = Vec<(TenantId, Box<dyn ContentSink>)>;
 
 /// A message whose content the store has, except for its end.
+#[derive(Default)]
 pub(crate) struct Stored {
     pub(crate) sinks: Sinks,
     /// What the filters change in its header.
     pub(crate) changes: Vec<HeaderChange>,
+    /// Instead of sinks, if the message had to be stored again for a milter.
+    pub(crate) finished: Vec<(TenantId, Ingested)>,
 }
 
 /// A message being received.
@@ -53,6 +59,8 @@ pub(crate) struct IncomingMessage {
     exchange_fields: Option<ExchangeFields>,
     inspection: Option<Box<dyn Inspection>>,
     filtering: Option<Box<dyn Filtering>>,
+    /// The Received field, if filters may need the message stored again.
+    trace: Vec<u8>,
     eight_bit: bool,
     eight_bit_header: bool,
     is_redirected: bool,
@@ -97,6 +105,10 @@ pub(crate) struct ReceivedMessage {
     /// The submitter redirects it for another author.
     pub(crate) is_redirected: bool,
     pub(crate) report: Report,
+    /// What milters change besides the header.
+    pub(crate) edits: Edits,
+    /// The Received field, if it has passed filters.
+    pub(crate) trace: Vec<u8>,
 }
 
 impl IncomingMessage {
@@ -125,6 +137,7 @@ impl IncomingMessage {
             exchange_fields,
             inspection,
             filtering,
+            trace: Vec::new(),
             eight_bit: false,
             eight_bit_header: false,
             is_redirected: false,
@@ -133,7 +146,10 @@ impl IncomingMessage {
             scanner,
             id,
         };
-        incoming.filtering.iter_mut().for_each(|filtering| filtering.begin_content(&trace));
+        if let Some(filtering) = &mut incoming.filtering {
+            filtering.begin_content(&trace);
+            incoming.trace.clone_from(&trace);
+        }
         for &tenant in tenants {
             let put = store.store().put_for(&origin, tenant, trace.clone(), size_bytes);
             match timeout(OPEN_TIMEOUT, put).await.unwrap_or(Err(StoreError::Busy)) {
@@ -181,7 +197,20 @@ impl IncomingMessage {
             return self.refuse(store_error::too_large(self.bytes_max));
         }
         self.eight_bit |= !bytes.is_ascii();
-        let changed = self.inspection.as_mut().and_then(|inspection| inspection.read(bytes));
+        // The completion of a submitted message makes such a line the beginning of the body.
+        let is_first = self.size_bytes == bytes.len() as u64 && self.completion.is_none();
+        if let Some(name) = ContentScanner::name_for_first_line(bytes).filter(|_| is_first) {
+            self.inspect(name, Some(b"")).await;
+        }
+        self.inspect(bytes, self.scanner.replaced()).await;
+    }
+
+    /// `received`: what the client sent instead of these bytes.
+    async fn inspect(&mut self, bytes: &[u8], received: Option<&[u8]>) {
+        let changed = self.inspection.as_mut().and_then(|inspection| match received {
+            Some(received) => inspection.read_repaired(bytes, received),
+            None => inspection.read(bytes),
+        });
         self.put_checked(changed.as_deref().unwrap_or(bytes)).await;
     }
 
@@ -246,19 +275,24 @@ impl IncomingMessage {
         if let Some(reply) = self.refused {
             return Err(reply);
         }
-        let (report, filtered) =
-            tokio::join!(OptionFuture::from(checks), OptionFuture::from(self.filtering.map(Filtering::finish)));
-        let (mut report, Filtered { fields, findings, changes }) =
+        let filtering = OptionFuture::from(self.filtering.map(Filtering::finish_with_edits));
+        let (report, filtered) = tokio::join!(OptionFuture::from(checks), filtering);
+        let (mut report, (Filtered { fields, findings, changes }, edits)) =
             (report.unwrap_or_default(), filtered.unwrap_or_default());
         report.fields += &fields;
         // Malware is a better reason for a rejection than DMARC.
         report.findings.splice(..0, findings);
+        let adds_eight_bit =
+            changes.iter().any(|(HeaderChange::Insert(_, new) | HeaderChange::Replace(.., new))| !new.is_ascii());
+        let has_eight_bit_body = edits.content.iter().flatten().any(|piece| !piece.is_ascii());
         Ok(ReceivedMessage {
-            stored: Stored { sinks: self.sinks, changes },
-            eight_bit: self.eight_bit,
+            stored: Stored { sinks: self.sinks, changes, finished: Vec::new() },
+            eight_bit: self.eight_bit || adds_eight_bit || has_eight_bit_body,
             eight_bit_header: self.eight_bit_header,
             is_redirected: self.is_redirected,
             report,
+            edits,
+            trace: self.trace,
         })
     }
 }

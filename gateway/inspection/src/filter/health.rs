@@ -6,10 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};
 
-use super::{
-    Filter, FilterKind,
-    link::{Failure, connect},
-};
+use super::{Filter, FilterKind, link::Failure};
 use crate::{clamd, metric, milter, rspamd};
 
 const FAILURES_MAX: u32 = 5;
@@ -69,7 +66,7 @@ impl Filter {
     pub(super) async fn watch(&self) {
         loop {
             let tested = timeout(self.settings.timeout, self.test()).await;
-            let tested = tested.unwrap_or_else(|_| Err(Failure::Filter("timeout".to_owned())));
+            let tested = tested.unwrap_or_else(|_| Err(Failure::timeout()));
             let pause = if tested.is_ok() { TEST_INTERVAL } else { PROBE_INTERVAL };
             {
                 let mut state = self.health.state.lock();
@@ -86,7 +83,7 @@ impl Filter {
         match self.settings.kind {
             FilterKind::Clamd => clamd::test(address, text).await,
             FilterKind::Rspamd => rspamd::test(address, text, &self.thresholds).await.map(|()| None),
-            FilterKind::Milter => milter::Milter::negotiate(connect(address).await?, "").await.map(|_| None),
+            FilterKind::Milter => milter::Milter::open(&self.settings).await.map(|_| None),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use securanet_gateway::model::screening::Action;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
@@ -31,6 +32,15 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn timeout() -> Self {
+        Self::Filter("timeout".to_owned())
+    }
+
+    /// What keeps the message from its recipients. A deferral is of no use if each attempt ends alike.
+    pub(crate) const fn action(&self) -> Action {
+        if matches!(self, Self::Limit(_)) { Action::Quarantine } else { Action::Defer }
+    }
+
     pub(crate) fn invalid(what: &str) -> Self {
         Self::Filter(format!("invalid reply: {what}"))
     }

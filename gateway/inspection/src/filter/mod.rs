@@ -1,10 +1,12 @@
 //! External filters: clamd, rspamd and milters.
 //!
-//! All filters get a message at the same time. A filter that fails, is too slow, or replies without content has not checked
-//! it; that never counts as clean.
+//! clamd and rspamd get a message while it arrives, and milters one after the other. A filter that fails, is too slow, or
+//! replies without content has not checked it; that never counts as clean.
 
+mod chain;
 mod client;
 mod health;
+pub(crate) mod held;
 pub(crate) mod link;
 mod run;
 mod session;
@@ -19,12 +21,12 @@ use securanet_gateway::{
     client::StoreClient,
     inspection::{Circumstances, Filtering, Filters, Finding, Opening, Stage},
     keyed_semaphore::KeyedSemaphore,
-    model::content::HeaderChange,
+    model::{content::HeaderChange, sending::Network},
 };
 use tokio::sync::Semaphore;
 
 pub use self::settings::{FilterKind, FilterSettings, TIMEOUT_MAX, WhenUnavailable};
-use self::{client::Client, health::Health, session::Session};
+use self::{client::Client, health::Health, held::Memory, session::Session};
 use crate::rspamd::UsualThresholds;
 
 /// Connections of a gateway to one filter, and those for one client.
@@ -35,6 +37,7 @@ const CONNECTIONS_PER_CLIENT_MAX: usize = 16;
 pub struct FilterChain {
     filters: Vec<Arc<Filter>>,
     hostname: Arc<str>,
+    memory: Arc<Memory>,
     dns: Dns,
 }
 
@@ -67,10 +70,16 @@ pub(crate) struct Transaction {
     pub(crate) client: Client,
     /// Our own Received field, from DATA on.
     received: Vec<u8>,
+    memory: Arc<Memory>,
     dns: Dns,
 }
 
 impl Transaction {
+    /// What connections and memory are counted against.
+    fn peer_network(&self) -> IpAddr {
+        Network::around(self.opening.peer.ip(), (32, 64)).address()
+    }
+
     /// The client's name, if forward and reverse DNS agree on it.
     pub(crate) async fn client_name(&self) -> Option<&str> {
         self.client.name(&self.dns).await
@@ -87,7 +96,12 @@ impl FilterChain {
             let thresholds = Arc::default();
             Arc::new(Filter { settings, password, connections, of_clients, health: Health::default(), thresholds })
         };
-        Self { filters: filters.into_iter().map(filter).collect(), hostname: hostname.into(), dns }
+        Self {
+            filters: filters.into_iter().map(filter).collect(),
+            hostname: hostname.into(),
+            memory: Arc::default(),
+            dns,
+        }
     }
 
     /// Tests the filters regularly, and trains rspamd; never returns.
@@ -119,6 +133,7 @@ impl Filters for FilterChain {
             hostname: self.hostname.clone(),
             circumstances: Circumstances::default(),
             received: Vec::new(),
+            memory: self.memory.clone(),
             dns: self.dns.clone(),
         };
         Some(Box::new(Session::new(filters, transaction)))

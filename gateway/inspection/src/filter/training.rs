@@ -67,7 +67,7 @@ async fn train(
         let controller = filter.settings.controller.as_deref().unwrap_or_default();
         let learning = rspamd::learn((controller, &filter.password), job.is_spam, &*content);
         let learned = timeout(filter.settings.timeout, learning).await;
-        let learned = learned.unwrap_or_else(|_| Err(Failure::Filter("timeout".to_owned())));
+        let learned = learned.unwrap_or_else(|_| Err(Failure::timeout()));
         filter.note_training(learned.as_ref().err().map(|cause| format!("training at {controller} fails: {cause}")));
         learned.map_err(|cause| StoreError::Unavailable(cause.to_string()))?;
         metric::trained(&filter.settings.name, job.is_spam);

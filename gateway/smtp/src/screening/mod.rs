@@ -11,7 +11,7 @@ use std::{net::IpAddr, time::Duration};
 
 use securanet_gateway::{
     clock,
-    inspection::{Heading, Report, Rule},
+    inspection::{Finding, Heading, Report, Rule},
     local_delivery::SPAM_FIELD,
     model::{
         GroupId, ReversePath, SpecialUse,
@@ -45,6 +45,8 @@ pub(crate) struct Screening<'a> {
     pub(crate) envelope: &'a Envelope,
     pub(crate) peer: IpAddr,
     pub(crate) report: &'a Report,
+    /// Findings for single recipients: a milter has refused them after the client's 250.
+    pub(crate) refusals: &'a [(String, Finding)],
 }
 
 impl Screening<'_> {
@@ -131,17 +133,29 @@ impl Screening<'_> {
         let report = self.report;
         let is_unidentified = report.outsider.as_ref().is_some_and(|outsider| outsider.is_unidentified);
         let has_attachments = !report.attachment_types.is_empty() || report.attachments_unchecked.is_some();
-        if report.findings.is_empty() && !is_unidentified && !has_attachments {
+        if report.findings.is_empty() && self.refusals.is_empty() && !is_unidentified && !has_attachments {
             return None;
         }
         let settings = self.protection.settings().await;
-        let judge = Judge { settings: &settings, report, is_submitted: self.envelope.submitter.is_some() };
         let of_recipient = |recipient: &Recipient| {
+            let own = self.report_with_refusals(recipient);
+            let report = own.as_ref().unwrap_or(report);
+            let judge = Judge { settings: &settings, report, is_submitted: self.envelope.submitter.is_some() };
             let ruling = |scopes| judge.ruling(scopes, || self.known_millis(recipient));
             self.scopes(&settings, recipient).into_iter().map(ruling).collect()
         };
         let rulings: Vec<Vec<Ruling>> = self.envelope.recipients.iter().map(of_recipient).collect();
         rulings.iter().flatten().any(|ruling| ruling.otherwise.is_some()).then_some(rulings)
+    }
+
+    /// The report for a recipient that milters have refused.
+    fn report_with_refusals(&self, recipient: &Recipient) -> Option<Report> {
+        let address = (!self.refusals.is_empty()).then(|| recipient.rcpt.recipient.to_string())?;
+        let mut own = self.refusals.iter().filter(|(refused, _)| *refused == address).peekable();
+        own.peek()?;
+        let mut report = self.report.clone();
+        report.findings.extend(own.map(|(_, finding)| finding.clone()));
+        Some(report)
     }
 
     /// Whose policies apply to each copy: those of the submitter, or else of the account or the forwarding address.

@@ -4,7 +4,7 @@
 //! to a limit. If client and server may disagree about where the message ends, the server replies at once, discards
 //! further input for a while so that the client can read the reply, and closes the connection.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use securanet_gateway::{
     clock,
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::{
     conversation::{Conversation, End, revoked},
+    edits::Editor,
     state::{Chunk, Chunking, Greeted, State, Transaction},
 };
 use crate::{
@@ -194,8 +195,13 @@ impl Conversation {
             peer: self.peer,
             helo: transaction.client.name.as_str().to_owned(),
             sender: transaction.envelope.mail.sender.clone(),
-            is_relayed: self.trusted || self.peer.is_loopback() || self.smtp.settings.is_lmtp() || self.is_exchange(),
+            is_relayed: self.is_relay(),
         }))
+    }
+
+    /// Whether the peer is a server of this organisation. Checks and filters then take the client from its Received field.
+    pub(super) fn is_relay(&self) -> bool {
+        self.trusted || self.peer.is_loopback() || self.smtp.settings.is_lmtp() || self.is_exchange()
     }
 
     /// Receives message data up to its end, or `left` bytes of it.
@@ -265,30 +271,13 @@ impl Conversation {
         let results = received.as_mut().ok().and_then(|received| received.report.results.take());
         let committed = match received {
             Ok(_) if self.is_revoked() => Committed { replies: commit.to_all(&envelope, revoked()), message_id: None },
-            Ok(ReceivedMessage { stored, eight_bit, eight_bit_header, is_redirected, report }) => {
-                let fields = &report.fields;
-                let info = MessageInfo {
-                    id: &id,
-                    eight_bit,
-                    eight_bit_header,
-                    is_redirected,
-                    fields,
-                    ..MessageInfo::default()
-                };
-                match smtp.protection.as_deref() {
-                    Some(protection) => {
-                        let screening = Screening {
-                            commit: &commit,
-                            protection,
-                            envelope: &envelope,
-                            peer: self.peer,
-                            report: &report,
-                        };
-                        // Idle sessions must stay small.
-                        Box::pin(screening.run(stored, info)).await
-                    }
-                    None => commit.run(&envelope, stored, info).await,
-                }
+            Ok(received) if received.edits.envelope.is_empty() && !received.edits.is_body_replaced => {
+                commit_message(&commit, self.peer, &envelope, received).await
+            }
+            Ok(received) => {
+                let editor = Editor { commit: &commit, origin: self.origin(), is_exchange: self.is_exchange() };
+                // Idle sessions must stay small.
+                Box::pin(commit_edited(editor, self.peer, &envelope, received)).await
             }
             Err(reply) => Committed { replies: commit.to_all(&envelope, reply), message_id: None },
         };
@@ -395,5 +384,41 @@ impl Conversation {
         // A draining node sends 421 and reads no further commands.
         let last = store_error::draining().code();
         if replies.iter().any(|reply| reply.code() == last) { Err(End::Done) } else { Ok(()) }
+    }
+}
+
+/// Commits a message whose envelope or body milters change.
+async fn commit_edited(editor: Editor<'_>, peer: IpAddr, envelope: &Envelope, received: ReceivedMessage) -> Committed {
+    let commit = editor.commit;
+    match editor.follow(envelope, received).await {
+        Ok((received, None)) => commit_message(commit, peer, envelope, received).await,
+        Ok((received, Some(edited))) => {
+            let mut committed = commit_message(commit, peer, &edited.envelope, received).await;
+            if commit.separate() {
+                committed.replies = edited.replies_for(envelope, &committed.replies, &commit.queued());
+            }
+            committed
+        }
+        Err(reply) => Committed { replies: commit.to_all(envelope, reply), message_id: None },
+    }
+}
+
+async fn commit_message(
+    commit: &Commit<'_>,
+    peer: IpAddr,
+    envelope: &Envelope,
+    received: ReceivedMessage,
+) -> Committed {
+    let ReceivedMessage { stored, eight_bit, eight_bit_header, is_redirected, report, edits, .. } = received;
+    let (id, fields) = (commit.id, &report.fields);
+    let info = MessageInfo { id, eight_bit, eight_bit_header, is_redirected, fields, ..MessageInfo::default() };
+    match commit.smtp.protection.as_deref() {
+        Some(protection) => {
+            let screening =
+                Screening { commit, protection, envelope, peer, report: &report, refusals: &edits.refusals };
+            // Idle sessions must stay small.
+            Box::pin(screening.run(stored, info)).await
+        }
+        None => commit.run(envelope, stored, info).await,
     }
 }

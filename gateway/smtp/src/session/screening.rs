@@ -4,7 +4,7 @@ use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use securanet_gateway::{
     client::request_id,
-    inspection::{Filtering, Opening, Stage},
+    inspection::{Circumstances, Filtering, Opening, RefusedRecipient, Stage},
     model::protection::Activity,
 };
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     envelope::{Accepted, Envelope},
-    grammar::{ForwardPath, RcptTo, Reply},
+    grammar::{Body, ForwardPath, MailFrom, RcptTo, Reply},
     screening::{self, judge::Verdict},
     submission::rate_limited,
 };
@@ -38,6 +38,9 @@ impl Conversation {
                 user: envelope.submitter.as_ref().map(|by| (by.address().to_string(), by.address().domain().clone())),
             })
         });
+        if let Some(filtering) = &mut envelope.filtering {
+            filtering.prepare(self.circumstances(&envelope.mail));
+        }
         let refusal = match self.admit_activity(envelope, Activity::Messages).await {
             true => self.pass(envelope, Stage::Mail).await,
             false => Some(rate_limited("messages")),
@@ -48,6 +51,17 @@ impl Conversation {
         }
     }
 
+    fn circumstances(&self, mail: &MailFrom) -> Circumstances {
+        let mut circumstances = Circumstances::default();
+        circumstances.is_relayed = self.is_relay();
+        circumstances.message_size_bytes_max = Some(self.smtp.settings.message_size_bytes_max);
+        let parameters = &mut circumstances.parameters;
+        parameters.extend(mail.size_bytes.map(|bytes| format!("SIZE={bytes}")));
+        parameters.extend((mail.body == Body::EightBitMime).then(|| "BODY=8BITMIME".to_owned()));
+        parameters.extend(mail.utf8.then(|| "SMTPUTF8".to_owned()));
+        circumstances
+    }
+
     /// Checks a recipient after it was resolved.
     pub(super) async fn screen_recipient(
         &mut self,
@@ -55,6 +69,10 @@ impl Conversation {
         rcpt: &RcptTo,
         admitted: Result<Accepted, Reply>,
     ) -> Result<Accepted, Reply> {
+        if let (Some(filtering), Err(reply)) = (&mut envelope.filtering, &admitted) {
+            let (address, text) = (rcpt.recipient.to_string(), reply.text().to_owned());
+            filtering.note_refused(RefusedRecipient { address, status: reply.status(), text }).await;
+        }
         let accepted = admitted.inspect_err(|reply| {
             if reply.status() == "5.1.1" {
                 self.note(envelope, Activity::UnknownRecipients);

@@ -8,6 +8,7 @@
 mod auth;
 mod bounds;
 mod delivery;
+mod edits;
 mod forwarding;
 mod lmtp;
 mod progress;

@@ -1,4 +1,4 @@
-//! The real clamd, rspamd, redis and opendkim in the network of a test; `rivals/filter` has their ports.
+//! The real filters and milters in the network of a test; `rivals/filter` has the ports of the filters.
 
 use std::{fs, net::Ipv4Addr, path::Path, process::Command};
 
@@ -42,5 +42,25 @@ impl Drop for Filter {
     fn drop(&mut self) {
         // rspamd takes seconds to end by itself, and a stopped program never does.
         self.signal("-KILL");
+    }
+}
+
+/// Running milters of `rivals/milter`.
+pub struct Milters {
+    _running: Running,
+}
+
+impl Milters {
+    /// Starts a set with these files, each an absolute path below `/etc` and its text, and waits for its ports.
+    #[must_use]
+    pub fn start(set: &str, files: &[(&str, &str)], ports: &[u16]) -> Self {
+        let folder = tempfile::Builder::new().prefix("securanet-milter-").tempdir().expect("folder");
+        for (path, text) in files {
+            let path = folder.path().join(path.trim_start_matches('/'));
+            fs::create_dir_all(path.parent().expect("parent")).and_then(|()| fs::write(&path, text)).expect("file");
+        }
+        let mut running = Running::start("milter", folder, &[set, &DNS.to_string()]);
+        ports.iter().for_each(|port| running.await_port(Ipv4Addr::LOCALHOST, *port));
+        Self { _running: running }
     }
 }

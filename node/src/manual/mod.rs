@@ -17,6 +17,7 @@ page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(authentication, "authentication.md");
 page!(filters, "filters.md");
+page!(milters, "milters.md");
 page!(break_ins, "break_ins.md");
 page!(sources, "sources.md");
 page!(synchronisation, "synchronisation.md");

@@ -8,6 +8,7 @@ mod filters;
 mod forwarding;
 mod incoming;
 mod mailboxes;
+mod milters;
 mod quarantine;
 mod reports;
 mod spf_suite;

@@ -73,8 +73,8 @@ pub fn fuzz_attachments(data: &[u8]) {
 pub fn fuzz_filter_reply(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     drop(clamd::outdated(&text, jiff::Timestamp::UNIX_EPOCH));
-    let findings =
-        [clamd::parse(&text, "c"), rspamd::parse(data, "r")].into_iter().flatten().flat_map(|one| one.findings);
+    let of_rspamd = rspamd::Scan::parse(data).and_then(|scan| scan.finding("r", None));
+    let findings = clamd::parse(&text, "c").into_iter().flat_map(|one| one.findings).chain(of_rspamd);
     findings.for_each(|finding| assert!(!finding.result.contains(char::is_control) && finding.result.len() <= 800));
     match milter::reply::parse(data, data.len().is_multiple_of(2)) {
         Ok(milter::reply::Reply::Refuse(_, Some((code, _, text)))) => {

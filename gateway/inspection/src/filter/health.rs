@@ -82,7 +82,7 @@ impl Filter {
         let (address, text) = (&self.settings.address, self.settings.test_text.as_deref());
         match self.settings.kind {
             FilterKind::Clamd => clamd::test(address, text).await,
-            FilterKind::Rspamd => rspamd::test(address, text, &self.thresholds).await.map(|()| None),
+            FilterKind::Rspamd => rspamd::test(address, text).await.map(|()| None),
             FilterKind::Milter => milter::Milter::open(&self.settings).await.map(|_| None),
         }
     }

@@ -27,7 +27,6 @@ use tokio::sync::Semaphore;
 
 pub use self::settings::{FilterKind, FilterSettings, TIMEOUT_MAX, WhenUnavailable};
 use self::{client::Client, health::Health, held::Memory, session::Session};
-use crate::rspamd::UsualThresholds;
 
 /// Connections of a gateway to one filter, and those for one client.
 const CONNECTIONS_MAX: usize = 32;
@@ -48,7 +47,6 @@ struct Filter {
     connections: Arc<Semaphore>,
     of_clients: KeyedSemaphore<IpAddr>,
     health: Health,
-    thresholds: Arc<UsualThresholds>,
 }
 
 /// What a filter says about a message that it has checked.
@@ -93,8 +91,7 @@ impl FilterChain {
         let filter = |(settings, password)| {
             let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
             let of_clients = KeyedSemaphore::new(CONNECTIONS_PER_CLIENT_MAX);
-            let thresholds = Arc::default();
-            Arc::new(Filter { settings, password, connections, of_clients, health: Health::default(), thresholds })
+            Arc::new(Filter { settings, password, connections, of_clients, health: Health::default() })
         };
         Self {
             filters: filters.into_iter().map(filter).collect(),

@@ -276,7 +276,7 @@ impl Run {
             let mut client = match filter.settings.kind {
                 FilterKind::Clamd => Client::Clamd(Clamd::begin(connect(address).await?, name).await?),
                 FilterKind::Rspamd => {
-                    Client::Rspamd(Rspamd::begin(connect(address).await?, name, transaction, &filter.thresholds).await?)
+                    Client::Rspamd(Rspamd::begin(connect(address).await?, name, transaction, address).await?)
                 }
                 FilterKind::Milter => return Ok(Client::Milter(Box::new(Milter::open(&filter.settings).await?))),
             };

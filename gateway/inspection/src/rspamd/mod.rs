@@ -1,6 +1,8 @@
 //! The client for rspamd: `/checkv2` for messages, and the controller for training. Bodies are sent in chunks.
 
-use std::{collections::BTreeMap, convert::Infallible};
+mod scan;
+
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt, channel::mpsc};
@@ -12,22 +14,17 @@ use securanet_gateway::{
     model::screening::Action,
     store::Content,
 };
-use serde::{Deserialize, de::IgnoredAny};
 use tokio::task::JoinSet;
 
+pub(crate) use self::scan::Scan;
 use crate::filter::{
     Outcome, Transaction,
     link::{Failure, Link, REPLY_BYTES_MAX, connect},
 };
 
-/// The server checks authentication itself.
-const SETTINGS: &str = r#"{"groups_disabled":["spf","dkim","dmarc","arc","policies"]}"#;
 const GTUBE: &str = concat!("XJS*C4JDBQADN1.NSBN3*2IDNEN*", "GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X");
 /// Recipients in a request; rspamd limits the size of its head.
 const RECIPIENTS_MAX: usize = 100;
-/// The scores, in hundredths, from which the default policies use Junk and reject.
-const JUNK_SCORE: i32 = 600;
-const REJECT_SCORE: i32 = 1500;
 
 /// One request. Dropping it closes the connection.
 struct Post {
@@ -41,9 +38,8 @@ impl Post {
         let (body, chunks) = mpsc::channel(1);
         let mut request = Request::post(path).header("Host", "rspamd");
         for (name, value) in fields {
-            if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
-                request = request.header(*name, value);
-            }
+            let value = HeaderValue::from_bytes(value.as_bytes());
+            request = request.header(*name, value.map_err(|_| Failure::Message(format!("invalid {name}")))?);
         }
         let frames = StreamBody::new(chunks.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
         let request = request.body(frames).map_err(|error| failed(&error))?;
@@ -71,7 +67,21 @@ impl Post {
         if bytes.is_empty() || self.body.send(bytes).await.is_ok() {
             return Ok(());
         }
-        self.finish().await.and(Err(Failure::Message("rspamd has replied before the end of the message".to_owned())))
+        Err(match self.finish().await?.0 {
+            StatusCode::PAYLOAD_TOO_LARGE => too_large(),
+            _ => Failure::Message("rspamd has replied before the end of the message".to_owned()),
+        })
+    }
+
+    /// Ends a request to `/checkv2`.
+    async fn scan(&mut self) -> Result<Scan, Failure> {
+        let (status, body) = self.finish().await?;
+        let cause = || format!("HTTP status {status}: {}", one_line(&String::from_utf8_lossy(&body)));
+        match status {
+            _ if status.is_success() => Scan::parse(&body),
+            StatusCode::PAYLOAD_TOO_LARGE => Err(too_large()),
+            _ => Err(Failure::Filter(cause())),
+        }
     }
 
     async fn finish(&mut self) -> Result<(StatusCode, Bytes), Failure> {
@@ -80,35 +90,45 @@ impl Post {
     }
 }
 
-/// The scores of rspamd's actions for ordinary mail.
-#[derive(Default)]
-pub(crate) struct UsualThresholds;
+fn too_large() -> Failure {
+    Failure::Limit("the message is larger than rspamd's max_message".to_owned())
+}
 
 /// The scan of one message.
 pub(crate) struct Rspamd {
     post: Post,
     name: String,
+    address: String,
+    /// The queue ID; `None` in a test.
+    mail: Option<String>,
 }
 
 impl Rspamd {
+    /// `address`: that of `link`. No `Settings` field is sent, because it would replace the administrator's rules.
     pub(crate) async fn begin(
         link: Link,
         name: &str,
         transaction: &Transaction,
-        _usual: &std::sync::Arc<UsualThresholds>,
+        address: &str,
     ) -> Result<Self, Failure> {
         let client = &transaction.client;
-        let (address, sender) = (client.address.to_string(), transaction.opening.sender.to_string());
-        let mut fields = vec![("Settings", SETTINGS), ("IP", &address), ("Helo", &client.helo), ("From", &sender)];
+        let (client_address, sender) = (client.address.to_string(), transaction.opening.sender.to_string());
+        let mut fields = vec![("IP", client_address.as_str()), ("Helo", &client.helo), ("From", &sender)];
         fields.extend(transaction.client_name().await.map(|name| ("Hostname", name)));
         fields.extend(client.user.as_ref().map(|user| ("User", user.as_str())));
         fields.extend(client.tls.as_ref().map(|(version, _)| ("TLS-Version", version.as_str())));
-        fields.extend(transaction.stages.iter().rev().take(RECIPIENTS_MAX).filter_map(|stage| match stage {
-            Stage::Mail => None,
-            Stage::Recipient(address, _) => Some(("Rcpt", address.as_str())),
-            Stage::Data(id) => Some(("Queue-Id", id.as_str())),
-        }));
-        Ok(Self { post: Post::begin(link, "/checkv2", &fields).await?, name: name.to_owned() })
+        let (mut mail, mut recipients) = (None, Vec::new());
+        for stage in &transaction.stages {
+            match stage {
+                Stage::Mail => {}
+                Stage::Recipient(address, _) => recipients.push(("Rcpt", address.as_str())),
+                Stage::Data(id) => mail = Some(id.clone()),
+            }
+        }
+        fields.extend(recipients.into_iter().take(RECIPIENTS_MAX));
+        fields.extend(mail.as_deref().map(|id| ("Queue-Id", id)));
+        let post = Post::begin(link, "/checkv2", &fields).await?;
+        Ok(Self { post, name: name.to_owned(), address: address.to_owned(), mail })
     }
 
     /// Returns the outcome after the last bytes.
@@ -117,34 +137,66 @@ impl Rspamd {
         if !is_last {
             return Ok(None);
         }
-        let (status, body) = self.post.finish().await?;
-        if !status.is_success() {
-            return Err(Failure::Filter(format!("HTTP status {status}")));
+        let scan = self.post.scan().await?;
+        let usual = if scan.is_unusual() { self.usual_action(scan.score).await } else { None };
+        let finding = scan.finding(&self.name, usual)?;
+        if let Some(mail) = &self.mail {
+            let is_by_rule = matches!(finding.rule, Rule::Fixed(..));
+            let (action, symbols) = (one_line(&scan.action), scan.deciding_symbols(is_by_rule));
+            tracing::info!(
+                mail,
+                filter = self.name,
+                action,
+                is_by_rule,
+                score = scan.score,
+                symbols,
+                "message scanned"
+            );
         }
-        parse(&body, &self.name).map(Some)
+        Ok(Some(Outcome { findings: vec![finding], ..Outcome::default() }))
+    }
+
+    /// The action that rspamd's thresholds give for a score. It scans an empty message with one symbol of that score,
+    /// because version 3.4 does not send its thresholds.
+    async fn usual_action(&self, score: f64) -> Option<Action> {
+        let settings =
+            format!(r#"{{"symbols_enabled":["GIVEN_SCORE"],"symbols":["GIVEN_SCORE"],"GIVEN_SCORE":{score:?}}}"#);
+        let scanning = async {
+            let fields = [("Settings", settings.as_str()), ("Flags", "no_log,no_stat")];
+            let mut post = Post::begin(connect(&self.address).await?, "/checkv2", &fields).await?;
+            post.write(Bytes::from_static(b"Subject: Thresholds\r\n\r\n")).await?;
+            let scan = post.scan().await?;
+            let is_given = (scan.score - score).abs() < 0.01;
+            is_given.then(|| scan.requested()).ok_or_else(|| Failure::invalid("another score than the given one"))
+        };
+        let report =
+            |error: &Failure| tracing::warn!(filter = self.name, %error, "thresholds unknown, its action holds");
+        scanning.await.inspect_err(report).ok()
     }
 }
 
 /// Checks that rspamd detects a text, and that it scans another message, which needs its redis too.
-pub(crate) async fn test(
-    address: &str,
-    text: Option<&str>,
-    _usual: &std::sync::Arc<UsualThresholds>,
-) -> Result<(), Failure> {
+pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<(), Failure> {
     let scan = async |text: &str| {
-        let post =
-            Post::begin(connect(address).await?, "/checkv2", &[("Settings", SETTINGS), ("IP", "127.0.0.1")]).await?;
-        let message = format!("From: test@filter.invalid\r\nSubject: Test of the filter\r\n\r\n{text}\r\n");
-        Rspamd { post, name: String::new() }.write(message.as_bytes(), true).await
+        let post = Post::begin(connect(address).await?, "/checkv2", &[("IP", "127.0.0.1")]).await?;
+        // The header is complete, so that only the text can make the message spam.
+        let date = jiff::Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S +0000");
+        let message = format!(
+            "From: test@filter.invalid\r\nTo: test@filter.invalid\r\nDate: {date}\r\n\
+             Message-ID: <test@filter.invalid>\r\nSubject: Test of the filter\r\n\r\n{text}\r\n"
+        );
+        let mut rspamd = Rspamd { post, name: String::new(), address: address.to_owned(), mail: None };
+        rspamd.write(message.as_bytes(), true).await
     };
-    let found =
-        scan(text.unwrap_or(GTUBE)).await?.is_some_and(|outcome| outcome.findings.iter().any(|one| one.is_abuse));
-    if !found {
+    let is_found = |one: &Finding| one.is_abuse || matches!(one.rule, Rule::Fixed(Action::Quarantine, _));
+    if !scan(text.unwrap_or(GTUBE)).await?.is_some_and(|outcome| outcome.findings.iter().any(is_found)) {
         return Err(Failure::Filter("the test text is not detected as spam".to_owned()));
     }
     scan("This message has enough different words for the statistics that rspamd keeps in its database.")
         .await
         .map(drop)
+        // A slow lookup in DNS has ended the scan; other messages are still checked.
+        .or_else(|failure| if matches!(failure, Failure::Message(_)) { Ok(()) } else { Err(failure) })
 }
 
 /// Trains the classifier. A message that it knows already, or cannot use, is no failure.
@@ -169,65 +221,5 @@ pub(crate) async fn learn(
             Err(Failure::Filter(format!("HTTP status {status}: {}", one_line(&String::from_utf8_lossy(&body)))))
         }
         _ => Ok(()),
-    }
-}
-
-#[derive(Deserialize)]
-struct Scan {
-    action: String,
-    score: f64,
-    #[serde(default)]
-    symbols: BTreeMap<String, IgnoredAny>,
-    /// The scores of rspamd's own actions.
-    #[serde(default)]
-    thresholds: BTreeMap<String, Option<f64>>,
-}
-
-pub(crate) fn parse(body: &[u8], name: &str) -> Result<Outcome, Failure> {
-    let scan: Scan = serde_json::from_slice(body).map_err(|error| Failure::invalid(&one_line(&error.to_string())))?;
-    #[allow(clippy::cast_possible_truncation, reason = "it is clamped")]
-    let score = (scan.score * 100.0).round().clamp(-1e6, 1e6) as i32;
-    // A rule can set an action regardless of the score.
-    let threshold = scan.thresholds.get(&scan.action).copied().flatten();
-    let is_forced = scan.symbols.contains_key("GTUBE") || threshold.is_none_or(|threshold| scan.score < threshold);
-    let forced = |least| Rule::Score(if is_forced { score.max(least) } else { score });
-    let rule = match scan.action.as_str() {
-        "soft reject" => Rule::Fixed(Action::Defer, "soft reject of the filter"),
-        _ if scan.symbols.is_empty() => return Err(Failure::Filter("the reply has no symbols".to_owned())),
-        "no action" | "greylist" => Rule::Score(score),
-        "add header" | "rewrite subject" => forced(JUNK_SCORE + 100),
-        "reject" => forced(REJECT_SCORE + 100),
-        other => return Err(Failure::invalid(&format!("unknown action {}", one_line(other)))),
-    };
-    let symbols: Vec<_> = scan.symbols.keys().map(String::as_str).collect();
-    let finding = Finding::new(name, &format!("score {:.1} ({})", scan.score, symbols.join(" ")), rule);
-    let is_abuse = matches!(rule, Rule::Score(score) if score >= JUNK_SCORE);
-    Ok(Outcome { findings: vec![Finding { is_abuse, ..finding }], changes: Vec::new() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reply_without_symbols_or_with_an_unknown_action_is_no_result() {
-        for (action, score, symbols, expected) in [
-            ("no action", "-1.5", r#""A":{}"#, "Score(-150)"),
-            ("add header", "7", r#""A":{}"#, "Score(700)"),
-            ("add header", "6.2", r#""A":{}"#, "Score(620)"),
-            ("add header", "0", r#""A":{}"#, "Score(700)"),
-            ("reject", "15", r#""GTUBE":{}"#, "Score(1600)"),
-            ("reject", "1e300", r#""A":{}"#, "Score(1000000)"),
-            ("soft reject", "0", "", "Fixed(Defer"),
-            ("no action", "0", "", "Filter"),
-            ("no action", "null", r#""A":{}"#, "Filter"),
-            ("explode", "0", r#""A":{}"#, "Filter"),
-        ] {
-            let thresholds = r#""thresholds":{"reject":15.0,"add header":6.0,"greylist":null}"#;
-            let reply = format!(r#"{{"action":"{action}","score":{score},{thresholds},"symbols":{{{symbols}}}}}"#);
-            let found = parse(reply.as_bytes(), "r").map(|outcome| outcome.findings[0].rule);
-            assert!(format!("{found:?}").contains(expected), "{reply}: {found:?}");
-        }
-        assert!(parse(&b"[".repeat(100_000), "r").is_err());
     }
 }

@@ -1,9 +1,15 @@
 //! The client for clamd, the daemon of ClamAV: INSTREAM and VERSION.
+//!
+//! clamd decodes attachments only if the stream begins like mail, so callers begin it with a Received field.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
 use securanet_gateway::{
     inspection::{Finding, Rule, one_line},
-    model::policy::filter::{ENCRYPTED_ARCHIVE, MACROS, MALWARE},
+    model::{
+        policy::filter::{ENCRYPTED_ARCHIVE, MACROS, MALWARE, PHISHING, SPAM_SIGNATURE, UNWANTED_PROGRAM},
+        screening::Action,
+    },
 };
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
@@ -15,6 +21,32 @@ use crate::filter::{
 /// The EICAR test file, backwards, so that scanners do not find it in this program.
 const EICAR_REVERSED: &str = r"*H+H$!ELIF-TSET-SURIVITNA-DRADNATS-RACIE$}7)CC7)^P(45XZP\4[PA@%P!O5X";
 const SIGNATURE_AGE_MAX: SignedDuration = SignedDuration::from_hours(72);
+/// Categories in the names of signatures, official and of other publishers, in lower case. Any other one is malware.
+const PHISHING_CATEGORIES: [&str; 6] = ["phishing", "phish", "phishtank", "safebrowsing", "spear", "spearl"];
+const SPAM_CATEGORIES: [&str; 22] = [
+    "spam",
+    "spaml",
+    "spamimg",
+    "spamattach",
+    "junk",
+    "jurlbl",
+    "jurlbla",
+    "blurl",
+    "scam",
+    "scaml",
+    "scamnailer",
+    "lott",
+    "hdr",
+    "img",
+    "imgo",
+    "dipl",
+    "loan",
+    "stk",
+    "job",
+    "casino",
+    "porn",
+    "cred",
+];
 
 /// The scan of one message.
 pub(crate) struct Clamd {
@@ -45,16 +77,33 @@ impl Clamd {
     }
 }
 
-/// Checks that clamd detects a text; returns a warning if its signatures are old.
+/// Checks that clamd detects a text in an attachment; returns a warning if its signatures are old.
 pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<Option<String>, Failure> {
     let text = text.map_or_else(|| EICAR_REVERSED.chars().rev().collect(), str::to_owned);
-    let outcome = Clamd::begin(connect(address).await?, "").await?.write(text.as_bytes(), true).await?;
-    if outcome.is_none_or(|outcome| outcome.findings.is_empty()) {
-        return Err(Failure::Filter("the test text is not detected: load signatures with freshclam".to_owned()));
+    let is_detected = async |content: &str| {
+        let outcome = Clamd::begin(connect(address).await?, "").await?.write(content.as_bytes(), true).await?;
+        Ok::<_, Failure>(outcome.is_some_and(|outcome| !outcome.findings.is_empty()))
+    };
+    if !is_detected(&with_attachment(text.as_bytes())).await? {
+        let cause = match is_detected(&text).await? {
+            true => "the test text is not detected in an attachment: set ScanMail yes in clamd.conf",
+            false => "the test text is not detected: load signatures with freshclam",
+        };
+        return Err(Failure::Filter(cause.to_owned()));
     }
     let mut link = connect(address).await?;
     link.write_all(b"zVERSION\0").await?;
     Ok(outdated(&reply(&mut link).await?, Timestamp::now()))
+}
+
+fn with_attachment(content: &[u8]) -> String {
+    let lines: String = content.chunks(57).map(|line| STANDARD.encode(line) + "\r\n").collect();
+    format!(
+        "Received: by filter.invalid\r\nSubject: Test of the filter\r\nMIME-Version: 1.0\r\n\
+         Content-Type: multipart/mixed; boundary=part\r\n\r\n--part\r\n\
+         Content-Type: application/octet-stream; name=test\r\nContent-Transfer-Encoding: base64\r\n\r\n\
+         {lines}--part--\r\n"
+    )
 }
 
 async fn reply(link: &mut Link) -> Result<String, Failure> {
@@ -71,19 +120,39 @@ pub(crate) fn parse(reply: &str, name: &str) -> Result<Outcome, Failure> {
     if reply == "stream: OK" {
         return Ok(Outcome::default());
     }
-    if reply.contains("size limit exceeded") {
-        return Err(Failure::Message("the message is larger than clamd's StreamMaxLength".to_owned()));
+    if reply.starts_with("INSTREAM size limit exceeded") {
+        return Err(Failure::Limit("the message is larger than clamd's StreamMaxLength".to_owned()));
     }
     let found = reply.strip_prefix("stream: ").and_then(|rest| rest.strip_suffix(" FOUND"));
     let found = one_line(found.ok_or_else(|| Failure::invalid(&one_line(reply)))?);
-    let (what, policy) = match &found {
-        found if found.starts_with("Heuristics.Limits.Exceeded") => return Err(Failure::Message(found.clone())),
-        found if found.starts_with("Heuristics.Encrypted") => ("encrypted attachment", &ENCRYPTED_ARCHIVE),
-        found if found.starts_with("Heuristics.OLE2.ContainsMacros") => ("document with macros", &MACROS),
-        _ => ("malware", &MALWARE),
-    };
-    let finding = Finding::new(name, &format!("{what} ({found})"), Rule::Content(policy));
-    Ok(Outcome { findings: vec![Finding { is_abuse: policy.key == MALWARE.key, ..finding }], changes: Vec::new() })
+    let (what, rule) = class_of(&found)?;
+    let finding = Finding::new(name, &format!("{what} ({found})"), rule);
+    let is_abuse = rule == Rule::Content(&MALWARE);
+    Ok(Outcome { findings: vec![Finding { is_abuse, ..finding }], ..Outcome::default() })
+}
+
+/// What a signature's name says. Names have the form `Platform.Category.Name`, or `Publisher.Category.Name`. Only these
+/// first two words count: `Win.Trojan.Spam-1` is malware.
+fn class_of(found: &str) -> Result<(&'static str, Rule), Failure> {
+    let name = found.to_ascii_lowercase();
+    let words = name.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !["", "yara", "com"].contains(word));
+    let words: Vec<_> = words.take(4).collect();
+    let has = |categories: &[&str]| words.iter().take(2).any(|word| categories.contains(word));
+    Ok(match words[..] {
+        // The time depends on the load, so another attempt may succeed.
+        ["heuristics", "limits", _, "maxscantime"] => return Err(Failure::Message(found.to_owned())),
+        ["heuristics", "limits", ..] => return Err(Failure::Limit(found.to_owned())),
+        ["heuristics", "encrypted", ..] => ("encrypted attachment", Rule::Content(&ENCRYPTED_ARCHIVE)),
+        ["heuristics", "ole", "containsmacros", ..] => ("document with macros", Rule::Content(&MACROS)),
+        ["heuristics", "structured", ..] => {
+            ("confidential numbers", Rule::Fixed(Action::Quarantine, "StructuredDataDetection of clamd"))
+        }
+        ["heuristics", "broken", ..] => ("damaged file", Rule::Content(&UNWANTED_PROGRAM)),
+        ["pua", ..] => ("potentially unwanted application", Rule::Content(&UNWANTED_PROGRAM)),
+        _ if has(&PHISHING_CATEGORIES) => ("phishing", Rule::Content(&PHISHING)),
+        _ if has(&SPAM_CATEGORIES) => ("spam", Rule::Content(&SPAM_SIGNATURE)),
+        _ => ("malware", Rule::Content(&MALWARE)),
+    })
 }
 
 /// The reply to VERSION has a date only if the official signatures are loaded.
@@ -105,7 +174,21 @@ mod tests {
             ("stream: Win.Test\r\n550 FOUND", "filter.malware"),
             ("stream: Heuristics.Encrypted.Zip FOUND", "filter.encrypted_archive"),
             ("stream: Heuristics.OLE2.ContainsMacros.VBA FOUND", "filter.macros"),
+            ("stream: Heuristics.Phishing.Email.SpoofedDomain FOUND", "filter.phishing"),
+            ("stream: Html.Phishing.Bank-123 FOUND", "filter.phishing"),
+            ("stream: PhishTank.Phishing.7.UNOFFICIAL FOUND", "filter.phishing"),
+            ("stream: PUA.Win.Packer.Upx-1 FOUND", "filter.unwanted_program"),
+            ("stream: Heuristics.Broken.Executable FOUND", "filter.unwanted_program"),
+            ("stream: Sanesecurity.Jurlbl.1a2b.UNOFFICIAL FOUND", "filter.spam_signature"),
+            ("stream: Sanesecurity.Scam4.12.UNOFFICIAL FOUND", "filter.spam_signature"),
+            ("stream: SecuriteInfo.com.Spam-1234.UNOFFICIAL FOUND", "filter.spam_signature"),
+            ("stream: YARA.Sanesecurity_Spam_test.UNOFFICIAL FOUND", "filter.spam_signature"),
+            ("stream: Sanesecurity.Foxhole.Zip_exe.UNOFFICIAL FOUND", "filter.malware"),
+            ("stream: Win.Trojan.Spam-1 FOUND", "filter.malware"),
+            ("stream: Heuristics.Exploit.W32.MS04-028 FOUND", "filter.malware"),
+            ("stream: Heuristics.Limits.Exceeded.MaxScanTime FOUND", "this attempt"),
             ("stream: Heuristics.Limits.Exceeded.MaxRecursion FOUND", "this message"),
+            ("stream: Heuristics.Limits.Exceeded FOUND", "this message"),
             ("INSTREAM size limit exceeded. ERROR", "this message"),
             ("stream: Can't allocate memory ERROR", "the filter"),
             ("", "the filter"),
@@ -113,7 +196,8 @@ mod tests {
             let found = match parse(reply, "c").map(|mut outcome| outcome.findings.pop()) {
                 Ok(Some(Finding { rule: Rule::Content(policy), result, .. })) if !result.contains('\n') => policy.key,
                 Ok(_) => "clean",
-                Err(Failure::Message(_) | Failure::Limit(_)) => "this message",
+                Err(Failure::Message(_)) => "this attempt",
+                Err(Failure::Limit(_)) => "this message",
                 Err(Failure::Filter(_)) => "the filter",
             };
             assert_eq!(found, expected, "{reply}");

@@ -2,6 +2,7 @@
 
 use securanet_gateway::{
     inspection::{Finding, Report, Rule, is_within},
+    local_delivery::is_role,
     model::{
         DomainName,
         policy::{
@@ -16,7 +17,10 @@ use securanet_gateway::{
     protection::{Scopes, Settings},
 };
 
-use crate::grammar::Reply;
+use crate::{
+    envelope::{Accepted, Envelope, Recipient},
+    grammar::{ForwardPath, Reply},
+};
 
 /// An action and its cause.
 #[derive(Clone, Debug)]
@@ -64,6 +68,18 @@ pub(super) struct Ruling {
     pub(super) otherwise: Option<Verdict>,
 }
 
+/// Whether a recipient gets spam in Junk instead of rejecting it: reports about spam must reach `postmaster` and `abuse`
+/// (RFC 5321 4.5.1, RFC 2142). A submitter cannot use them to get spam accepted for other recipients.
+pub(super) fn accepts_spam(envelope: &Envelope, recipient: &Recipient) -> bool {
+    let is_local_role = |one: &Recipient| match (&one.accepted, &one.rcpt.recipient) {
+        (Accepted::Local { .. }, ForwardPath::Address(address)) => is_role(address),
+        (Accepted::Local { .. }, ForwardPath::Postmaster) => true,
+        (Accepted::Local { role, .. }, ForwardPath::Literal(_)) => *role,
+        (Accepted::Remote { .. }, _) => false,
+    };
+    is_local_role(recipient) && (envelope.submitter.is_none() || envelope.recipients.iter().all(is_local_role))
+}
+
 /// The findings of one message.
 pub(super) struct Judge<'a> {
     pub(super) settings: &'a Settings,
@@ -73,21 +89,22 @@ pub(super) struct Judge<'a> {
 
 impl Judge<'_> {
     /// `known_millis`: for how long mail of this sender for this recipient has been tried.
-    pub(super) fn ruling(&self, scopes: Scopes, known_millis: impl FnOnce() -> u64) -> Ruling {
+    pub(super) fn ruling(&self, scopes: Scopes, accepts_spam: bool, known_millis: impl FnOnce() -> u64) -> Ruling {
         let own = [self.blocked_type(scopes), self.greylisting(scopes, known_millis)];
         let mut ruling = Ruling::default();
         for finding in self.report.findings.iter().chain(own.iter().flatten()) {
             let (action, policy) = self.action(finding, scopes);
             let verdict = |action, policy| Some(Verdict { action, finding: finding.clone(), policy });
-            if action == Action::Reject && ruling.rejection.is_none() {
+            let is_tolerated = accepts_spam && finding.rule.is_about_spam();
+            if action == Action::Reject && !is_tolerated && ruling.rejection.is_none() {
                 ruling.rejection = verdict(action, policy);
             }
-            let (action, policy) = match (action, finding.rule) {
-                (Action::Reject, Rule::Content(_) | Rule::Fixed(..)) => (Action::Quarantine, policy),
-                (Action::Reject | Action::Junk, _) if self.settings.value(&JUNK_IN_INBOX, scopes) == "true" => {
+            let (action, policy) = match action {
+                Action::Reject if !finding.rule.is_about_spam() => (Action::Quarantine, policy),
+                Action::Reject | Action::Junk if self.settings.value(&JUNK_IN_INBOX, scopes) == "true" => {
                     (Action::Mark, JUNK_IN_INBOX.key)
                 }
-                (Action::Reject, _) => (Action::Junk, policy),
+                Action::Reject => (Action::Junk, policy),
                 _ => (action, policy),
             };
             if action > ruling.otherwise.as_ref().map_or(Action::Deliver, |verdict| verdict.action) {
@@ -99,9 +116,11 @@ impl Judge<'_> {
 
     fn action(&self, finding: &Finding, scopes: Scopes) -> (Action, &'static str) {
         let of = |policy: &Policy| {
-            (Action::parse(self.settings.value(policy, scopes)).unwrap_or(Action::Deliver), policy.key)
+            // A value of a later release is no reason to deliver.
+            (Action::parse(self.settings.value(policy, scopes)).unwrap_or(Action::Defer), policy.key)
         };
         let (action, policy) = match finding.rule {
+            Rule::Fixed(Action::Junk, setting) => (Action::Junk, setting),
             Rule::Fixed(action, setting) => return (action, setting),
             Rule::Authentication(_) if self.is_exempt(scopes) => return (Action::Deliver, ""),
             Rule::Authentication(policy) | Rule::Content(policy) => of(policy),

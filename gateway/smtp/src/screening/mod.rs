@@ -141,7 +141,9 @@ impl Screening<'_> {
             let own = self.report_with_refusals(recipient);
             let report = own.as_ref().unwrap_or(report);
             let judge = Judge { settings: &settings, report, is_submitted: self.envelope.submitter.is_some() };
-            let ruling = |scopes| judge.ruling(scopes, || self.known_millis(recipient));
+            let ruling = |scopes| {
+                judge.ruling(scopes, judge::accepts_spam(self.envelope, recipient), || self.known_millis(recipient))
+            };
             self.scopes(&settings, recipient).into_iter().map(ruling).collect()
         };
         let rulings: Vec<Vec<Ruling>> = self.envelope.recipients.iter().map(of_recipient).collect();

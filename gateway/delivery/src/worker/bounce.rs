@@ -5,7 +5,8 @@
 //! queue is still informed, so that its timer ends. For a local sender, the DSN goes to the mailbox and to the
 //! forwarding addresses. For any other sender, it goes through the outbound queue with a null sender. A sender address
 //! that was rewritten ([`Srs`]) is restored first. A local sender whose account was deleted gets no DSN. A DSN that
-//! cannot be delivered is dropped, or reported to the postmaster if the policy `queue.double_bounce` says so.
+//! cannot be delivered is dropped, or reported to the postmaster if the policy `queue.double_bounce` says so. Mail
+//! that is [`Unwanted`] causes no DSN.
 
 use securanet_gateway::{
     local_delivery::{Copies, Lookup, Recipient, Source, destination_of, origin_of},
@@ -24,7 +25,7 @@ use securanet_gateway::{
     store::Content,
 };
 
-use super::{Core, queue::Queue};
+use super::{Core, queue::Queue, unwanted::Unwanted};
 use crate::{
     metric,
     report::{Action, Report, Written},
@@ -115,9 +116,11 @@ fn wants(recipient: &RecipientView, notice: Notice) -> bool {
 
 async fn notify(core: &Core, queue: &Queue, view: &ItemView, notification: Notification) -> Result<(), StoreError> {
     let Notification { notice, positions, is_wanted, .. } = notification;
-    let message = match notice {
-        _ if is_wanted => compose(core, queue, view, &positions, notice).await?,
-        Notice::Failure if is_double_bounce(view) => for_postmaster(core, queue, view, &positions).await?,
+    let unwanted = if is_wanted || notice == Notice::Failure { Unwanted::of(core, queue, view).await? } else { None };
+    let message = match (notice, unwanted) {
+        (Notice::Failure, Some(unwanted)) => unwanted.keep(&positions, TENANT).await.map(|()| None)?,
+        (_, None) if is_wanted => compose(core, queue, view, &positions, notice).await?,
+        (Notice::Failure, None) if is_double_bounce(view) => for_postmaster(core, queue, view, &positions).await?,
         _ => None,
     };
     let is_sent = message.is_some();

@@ -50,6 +50,7 @@ mod tests;
 mod timers;
 mod tls_optional;
 mod unsubscribe;
+mod unwanted;
 mod uplink;
 
 use std::{sync::Arc, time::Duration};

@@ -20,9 +20,17 @@ impl Filter {
     /// Starts a program; opendkim signs with the key.
     #[must_use]
     pub fn start(program: &str, key: Option<&Path>) -> Self {
+        let key = key.map(|key| fs::read_to_string(key).expect("key"));
+        Self::start_with(program, key.as_deref().map(|key| ("key", key)).as_slice())
+    }
+
+    /// Starts a program with further files in its folder, each a path and its text.
+    #[must_use]
+    pub fn start_with(program: &str, files: &[(&str, &str)]) -> Self {
         let folder = tempfile::Builder::new().prefix("securanet-filter-").tempdir().expect("folder");
-        if let Some(key) = key {
-            fs::copy(key, folder.path().join("key")).expect("key");
+        for (path, text) in files {
+            let path = folder.path().join(path);
+            fs::create_dir_all(path.parent().expect("parent")).and_then(|()| fs::write(&path, text)).expect("file");
         }
         let mut running = Running::start("filter", folder, &[program, &DNS.to_string()]);
         let port = [("clamd", 3310), ("redis", 6379), ("rspamd", 11333), ("opendkim", 8891)];

@@ -36,8 +36,14 @@ pub(crate) fn with_attachment(kind: &str, name: &str, content: &[u8]) -> String 
 
 /// An archive with one file whose content is a Python expression.
 fn zip(content: &str) -> Vec<u8> {
+    zip_of(&format!("{{'a': {content}}}"))
+}
+
+/// An archive with the files in a Python dictionary of names and contents.
+pub(crate) fn zip_of(files: &str) -> Vec<u8> {
     let script = format!(
-        "import io, sys, zipfile\nb = io.BytesIO()\nwith zipfile.ZipFile(b, 'w', 8) as z: z.writestr('a', {content})\n\
+        "import io, sys, zipfile\nb = io.BytesIO()\nwith zipfile.ZipFile(b, 'w', 8) as z:\n \
+         for name, content in ({files}).items(): z.writestr(name, content)\n\
          sys.stdout.buffer.write(b.getvalue())"
     );
     Command::new("/usr/bin/python3").args(["-c", &script]).output().unwrap().stdout
@@ -99,9 +105,8 @@ fn clamd_finds_malware_in_each_encoding_and_its_limits_are_not_clean() {
             (archive(&encrypted), "quarantine"),
             (with_attachment("application/vnd.ms-excel", "a.xls", &workbook(0)), "INBOX"),
             (with_attachment("application/vnd.ms-excel", "a.xls", &workbook(1)), "quarantine"),
-            (archive(&zip("'a' * 10**8")), "451 4.7.1"),
-            (message("s@strict.example", &format!("{nested}\r\nText")), "451 4.7.1"),
-            (text(&"Text\r\n".repeat(1_000_000)), "451 4.7.1"),
+            (archive(&zip("'a' * 22 * 10**7")), "quarantine"),
+            (message("s@strict.example", &format!("{nested}\r\nText")), "quarantine"),
             (text("Text"), "INBOX"),
         ] {
             expect(server, PERMITTED, &sent, expected);

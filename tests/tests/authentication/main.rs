@@ -12,4 +12,5 @@ mod milters;
 mod quarantine;
 mod reports;
 mod spf_suite;
+mod verdicts;
 mod world;

@@ -1,16 +1,22 @@
 //! Fields of a header: unfolded, with their encoded words decoded.
 
-use crate::encoded_word;
+use crate::{
+    encoded_word,
+    mime::field::{Field, Fields, Line},
+};
 
-/// The fields of a header, unfolded (RFC 5322 2.2.3), in order.
+/// The fields of a header, unfolded (RFC 5322 2.2.3), in order. An empty line is an empty field.
 pub fn fields(header: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
-    let mut lines = header.split(|&byte| byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line)).peekable();
+    let mut rest = header;
     std::iter::from_fn(move || {
-        let mut field = lines.next()?.to_vec();
-        while let Some(more) = lines.next_if(|line| matches!(line.first(), Some(b' ' | b'\t'))) {
-            field.extend_from_slice(more);
-        }
-        Some(field)
+        let size = match Line::of(rest) {
+            Line::Empty => memchr::memchr(b'\n', rest)? + 1,
+            Line::Start | Line::Continuation => Fields::at(rest, 0).next()?.raw().len(),
+        };
+        let (field, behind) = rest.split_at(size);
+        let lines = field.split(|&byte| byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+        rest = behind;
+        Some(lines.collect::<Vec<_>>().concat())
     })
 }
 
@@ -23,8 +29,8 @@ pub fn text(field: &[u8]) -> String {
 /// Name of a field in lower case, and the position of its value; `None` if it is not a field.
 #[must_use]
 pub fn name(field: &[u8]) -> Option<(Vec<u8>, usize)> {
-    let colon = memchr::memchr(b':', field)?;
-    Some((field[..colon].trim_ascii_end().to_ascii_lowercase(), colon + 1))
+    let (name, value) = Field::new(field).split()?;
+    Some((name.to_ascii_lowercase(), field.len() - value.len()))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub struct Delimiter {
 }
 
 /// The boundaries of all open multiparts, outermost first.
-#[derive(Default)]
+#[derive(Default, Debug)]
 pub struct Boundaries {
     open: Vec<Vec<u8>>,
     /// Created with the first multipart, because most messages have none.
@@ -51,6 +51,22 @@ impl Boundaries {
     /// Closes the innermost multipart.
     pub fn close(&mut self) {
         self.open.pop();
+    }
+
+    /// The number of open multiparts.
+    pub const fn depth(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Whether the line begins like a delimiter, whatever follows the boundary.
+    pub fn is_prefix_of(&self, line: &[u8]) -> bool {
+        line.strip_prefix(b"--").is_some_and(|text| self.open.iter().any(|boundary| text.starts_with(boundary)))
+    }
+
+    /// Whether the line is a delimiter with only white space after it, on which all programs agree.
+    pub fn is_exactly(&self, line: &[u8]) -> bool {
+        let fits = |text: &[u8], boundary: &[u8]| matches!(text.strip_prefix(boundary), Some(b"" | b"--"));
+        line.trim_ascii_end().strip_prefix(b"--").is_some_and(|text| self.open.iter().any(|open| fits(text, open)))
     }
 
     /// The delimiter in the line at offset `line`, if there is one.

@@ -1,4 +1,12 @@
-//! Parser for the structure of a message: the positions of its parts, and the contents of their headers.
+//! The one reader of header fields, addresses and MIME structure, so that checks, filters, delivery and IMAP see the
+//! same message.
+//!
+//! | to read | use |
+//! |---|---|
+//! | the fields of a header | [`field`] |
+//! | addresses, as ENVELOPE shows them | [`address`], [`envelope`] |
+//! | the parts of a message in memory | [`structure`] |
+//! | the parts of a message that arrives in pieces | [`stream`] |
 //!
 //! There are three reasons for an own parser instead of a mail library: it works with offsets and copies no bodies, so
 //! a message of 50 MiB needs no further 50 MiB; it never refuses a message, because malformed mail must be stored
@@ -16,7 +24,9 @@ pub mod boundary;
 pub mod cursor;
 pub mod envelope;
 pub mod field;
+pub mod format;
 pub mod header;
 pub mod message_id;
 pub mod parameters;
+pub mod stream;
 pub mod structure;

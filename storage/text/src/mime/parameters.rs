@@ -13,7 +13,7 @@ use super::{
 pub type Parameter = (Vec<u8>, Vec<u8>);
 
 /// Parameters of one field.
-const PARAMETERS_MAX: usize = 256;
+pub const PARAMETERS_MAX: usize = 256;
 
 /// `type/subtype` in lower case; `None` if the field does not start with one.
 pub fn media_type(cursor: &mut Cursor<'_>, allowance: &mut Allowance) -> Option<(Vec<u8>, Vec<u8>)> {
@@ -78,19 +78,10 @@ fn value(cursor: &mut Cursor<'_>) -> Vec<u8> {
     }
     cursor.eat(b'"');
     let raw = cursor.take_while(|byte| byte != b';');
-    let comment = raw.windows(2).position(|pair| is_space(pair[0]) && pair[1] == b'(' && raw.ends_with_comment());
+    // Parentheses after a space are a comment only if the value ends with one.
+    let may_have_comment = raw.trim_ascii_end().ends_with(b")");
+    let comment = raw.windows(2).position(|pair| may_have_comment && is_space(pair[0]) && pair[1] == b'(');
     unfold(trim(comment.map_or(raw, |at| &raw[..at])))
-}
-
-/// Whether a raw value ends with a parenthesis: then parentheses after a space are a comment.
-trait EndsWithComment {
-    fn ends_with_comment(&self) -> bool;
-}
-
-impl EndsWithComment for [u8] {
-    fn ends_with_comment(&self) -> bool {
-        self.trim_ascii_end().ends_with(b")")
-    }
 }
 
 /// The boundary parameter of a multipart, with RFC 2231 continuations joined.

@@ -15,6 +15,7 @@ use super::{
     boundary::{Boundaries, Delimiter},
     cursor::Cursor,
     envelope,
+    format::{self, MediaType},
     header::{Header, Name},
     parameters,
 };
@@ -118,17 +119,8 @@ impl<'a> Scanner<'a> {
     fn describe(&mut self, header: &Header<'_>, kind: Kind) -> Part {
         let allowance = &mut self.allowance;
         let mut part = Part::default();
-        let content_type = header.first(Name::ContentType);
-        let mut cursor = Cursor::new(content_type.unwrap_or_default());
-        if let Some((media_type, media_subtype)) = parameters::media_type(&mut cursor, allowance) {
-            (part.media_type, part.media_subtype) = (media_type, media_subtype);
-            part.parameters = parameters::parameters(&mut cursor, allowance);
-        } else if kind == Kind::DigestPart && content_type.is_none() {
-            (part.media_type, part.media_subtype) = (b"message".to_vec(), b"rfc822".to_vec());
-        } else {
-            become_text(&mut part, parameters::parameters(&mut cursor, allowance));
-        }
-        part.encoding = transfer_encoding(header);
+        set_type(&mut part, MediaType::read(header.first(Name::ContentType), kind == Kind::DigestPart, allowance));
+        part.encoding = format::transfer_encoding(header.first(Name::ContentTransferEncoding));
         allowance.charge(part.encoding.len());
         let mut text = |name| header.first(name).map(|value| allowance.text(value));
         part.id = text(Name::ContentId);
@@ -156,13 +148,13 @@ impl<'a> Scanner<'a> {
             }
             return ended_by;
         }
-        if part.media_type == b"message" && matches!(part.media_subtype.as_slice(), b"rfc822" | b"global") {
-            if may_nest && !is_encoded(part) {
+        if format::is_message(&part.media_type, &part.media_subtype) {
+            if may_nest && !format::is_encoded(&part.encoding) {
                 let entity = self.entity(start, Kind::Message, depth + 1);
                 part.inside = Inside::Message(Box::new((entity.envelope, entity.part)));
                 return entity.ended_by;
             }
-            if !is_encoded(part) && !self.may_go_on() {
+            if !format::is_encoded(&part.encoding) && !self.may_go_on() {
                 become_text(part, Vec::new());
                 return self.boundaries.find(self.message, start);
             }
@@ -204,22 +196,13 @@ impl<'a> Scanner<'a> {
 
 /// RFC 2045 5.2: text/plain, in US-ASCII unless the parameters say otherwise.
 fn become_text(part: &mut Part, parameters: Vec<parameters::Parameter>) {
-    (part.media_type, part.media_subtype) = (b"text".to_vec(), b"plain".to_vec());
-    part.parameters = parameters;
-    if !part.parameters.iter().any(|(name, _)| name == b"charset") {
-        part.parameters.push((b"charset".to_vec(), b"us-ascii".to_vec()));
-    }
+    set_type(part, MediaType::plain_text(parameters));
 }
 
-/// RFC 2045 6.1; in upper case.
-fn transfer_encoding(header: &Header<'_>) -> Vec<u8> {
-    let mut cursor = Cursor::new(header.first(Name::ContentTransferEncoding).unwrap_or_default());
-    let token = parameters::token(&mut cursor);
-    if token.is_empty() { b"7BIT".to_vec() } else { token[..token.len().min(64)].to_ascii_uppercase() }
-}
-
-fn is_encoded(part: &Part) -> bool {
-    !matches!(part.encoding.as_slice(), b"7BIT" | b"8BIT" | b"BINARY")
+fn set_type(part: &mut Part, media_type: MediaType) {
+    part.media_type = media_type.main;
+    part.media_subtype = media_type.sub;
+    part.parameters = media_type.parameters;
 }
 
 fn disposition(value: &[u8], allowance: &mut Allowance) -> Option<(Vec<u8>, Vec<parameters::Parameter>)> {

@@ -1,6 +1,8 @@
 //! Removes the header fields that Exchange trusts when they come from this server: they could mark a message as
 //! authenticated, or as checked for spam. Works on a stream, and holds back at most the beginning of one line.
 
+use securanet_text::mime::field::Line;
+
 /// The beginnings of their names, in lower case.
 const PREFIXES: [&[u8]; 2] = [b"x-ms-exchange-organization-", b"x-ms-exchange-forest-"];
 
@@ -63,7 +65,7 @@ impl ExchangeFields {
             (b"\r", _) => return,
             (_, Some(prefix)) if prefix.len() > line.len() => return,
             // A continuation line belongs to the field before it.
-            (b" " | b"\t", _) => {}
+            _ if Line::of(line) == Line::Continuation => {}
             (_, prefix) => self.removes = prefix.is_some(),
         }
         self.state = match line {

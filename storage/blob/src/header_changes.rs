@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use securanet_model::content::HeaderChange;
+use securanet_text::mime::field::Fields;
 
 /// Changes the header that begins at `start`. All positions refer to the header as it was received, since all filters
 /// have seen that. So the header is read once, whatever the number of changes.
@@ -22,16 +23,18 @@ pub(crate) fn apply(message: &mut Vec<u8>, start: usize, changes: &[HeaderChange
         }
     }
     let mut seen: HashMap<Vec<u8>, u32> = replaced.keys().map(|(name, _)| (name.clone(), 0)).collect();
-    let (mut edits, mut at, mut position) = (Vec::new(), start, 0);
-    while let Some(field) = first_field(&message[at..]) {
-        edits.extend(inserted.remove(&position).map(|new| (at..at, new)));
-        let name = field.split(|byte| *byte == b':').next().unwrap_or_default().trim_ascii_end().to_ascii_lowercase();
+    let mut edits = Vec::new();
+    let mut fields = Fields::at(message, start);
+    for (position, field) in (0..).zip(fields.by_ref()) {
+        let range = field.range();
+        edits.extend(inserted.remove(&position).map(|new| (range.start..range.start, new)));
+        let Some(name) = field.name().map(<[u8]>::to_ascii_lowercase) else { continue };
         if let Some(count) = seen.get_mut(&name) {
-            edits.extend(replaced.remove(&(name, *count)).map(|new| (at..at + field.len(), new.to_vec())));
+            edits.extend(replaced.remove(&(name, *count)).map(|new| (range, new.to_vec())));
             *count += 1;
         }
-        (at, position) = (at + field.len(), position + 1);
     }
+    let at = fields.offset();
     let rest = inserted.values().map(Vec::as_slice).chain(replaced.into_values());
     edits.push((at..at, rest.collect::<Vec<_>>().concat()));
     let (mut header, mut copied) = (Vec::new(), start);
@@ -42,15 +45,6 @@ pub(crate) fn apply(message: &mut Vec<u8>, start: usize, changes: &[HeaderChange
     }
     message.reserve_exact(header.len().saturating_sub(at - start));
     message.splice(start..at, header);
-}
-
-/// The first field with its line ending, unless the header has ended.
-fn first_field(rest: &[u8]) -> Option<&[u8]> {
-    let mut ends = memchr::memchr_iter(b'\n', rest).map(|at| at + 1);
-    let is_empty_line = rest.starts_with(b"\r\n") || rest.starts_with(b"\n");
-    ends.find(|end| is_empty_line || !matches!(rest.get(*end), Some(b' ' | b'\t')))
-        .filter(|_| !is_empty_line)
-        .map(|end| &rest[..end])
 }
 
 #[cfg(test)]

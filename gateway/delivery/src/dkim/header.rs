@@ -1,7 +1,7 @@
 //! Parser for the header of a message that is being signed: its fields and the domain of its author.
 
-use mail_parser::{Address as Mailboxes, MessageParser};
 use securanet_gateway::model::DomainName;
+use securanet_text::mime::{address::addresses, field};
 
 /// A field: its name, and its value with folding and the final CRLF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,26 +11,8 @@ pub(super) struct Field<'h> {
 }
 
 /// The fields of a header, in order; invalid lines are skipped.
-pub(super) fn fields(mut header: &[u8]) -> Vec<Field<'_>> {
-    let mut fields = Vec::new();
-    while !header.is_empty() {
-        let (field, rest) = header.split_at(field_end(header));
-        header = rest;
-        if let Some(colon) = memchr::memchr(b':', field)
-            && !matches!(field[0], b' ' | b'\t')
-        {
-            fields.push(Field { name: field[..colon].trim_ascii_end(), value: &field[colon + 1..] });
-        }
-    }
-    fields
-}
-
-/// The end of the first field: after a line ending that is not followed by white space.
-fn field_end(header: &[u8]) -> usize {
-    memchr::memchr_iter(b'\n', header)
-        .map(|at| at + 1)
-        .find(|&end| !matches!(header.get(end), Some(b' ' | b'\t')))
-        .unwrap_or(header.len())
+pub(super) fn fields(header: &[u8]) -> Vec<Field<'_>> {
+    field::fields(header).filter_map(|field| field.split()).map(|(name, value)| Field { name, value }).collect()
 }
 
 /// The domain of the mailboxes in the From field; `None` without a mailbox, or with mailboxes of several domains, for
@@ -43,16 +25,9 @@ pub(super) fn author_domain(header: &[u8]) -> Option<DomainName> {
     if another.is_some() {
         return None;
     }
-    let field = [b"From:", one.value].concat();
-    let parsed = MessageParser::new().parse_headers(&field[..])?;
-    let mailboxes: Vec<_> = match parsed.from()? {
-        Mailboxes::List(list) => list.iter().collect(),
-        Mailboxes::Group(groups) => groups.iter().flat_map(|group| &group.addresses).collect(),
-    };
-    let mut domains = mailboxes.iter().map(|mailbox| {
-        let (_, domain) = mailbox.address.as_deref()?.rsplit_once('@')?;
-        DomainName::parse(domain).ok()
-    });
+    // The start and the end of a group have no host.
+    let hosts = addresses(one.value).into_iter().filter_map(|address| address.host);
+    let mut domains = hosts.map(|host| DomainName::parse(std::str::from_utf8(&host).ok()?).ok());
     let first = domains.next()??;
     domains.all(|domain| domain.as_ref() == Some(&first)).then_some(first)
 }

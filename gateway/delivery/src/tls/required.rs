@@ -1,13 +1,12 @@
 //! The header field `TLS-Required: No` (RFC 8689 3): delivery matters more to the sender than TLS.
 
-use mail_parser::MessageParser;
+use securanet_text::mime::field::fields;
 
 /// Whether a message with this header may be sent without the TLS that its destination requires. A repeated field is
 /// invalid and has no effect.
 pub(crate) fn is_tls_optional(header: &[u8]) -> bool {
-    let Some(message) = MessageParser::new().parse_headers(header) else { return false };
-    let mut fields = message.headers_raw().filter(|(name, _)| name.eq_ignore_ascii_case("TLS-Required"));
-    matches!((fields.next(), fields.next()), (Some((_, value)), None) if value.trim().eq_ignore_ascii_case("No"))
+    let mut values = fields(header).filter(|field| field.is("TLS-Required")).map(|field| field.value().trim_ascii());
+    matches!((values.next(), values.next()), (Some(value), None) if value.eq_ignore_ascii_case(b"No"))
 }
 
 #[cfg(test)]

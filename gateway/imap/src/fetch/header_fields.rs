@@ -6,8 +6,7 @@
 
 use std::{cmp::Ordering, ops::Range};
 
-/// Maximum length of a field name; a line whose colon comes later is not a field.
-const NAME_BYTES_MAX: usize = 256;
+use securanet_text::mime::field;
 
 /// A parsed header.
 pub(super) struct Fields {
@@ -27,24 +26,15 @@ struct Field {
 impl Fields {
     pub(super) fn parse(header: Vec<u8>) -> Self {
         let mut fields: Vec<Field> = Vec::new();
-        let mut begin = 0;
-        while begin < header.len() {
-            let end = memchr::memchr(b'\n', &header[begin..]).map_or(header.len(), |at| begin + at + 1);
-            let line = &header[begin..end];
-            if matches!(line, b"\r\n" | b"\n") {
-                break;
-            }
-            let is_folded = matches!(line[0], b' ' | b'\t');
-            let colon = memchr::memchr(b':', &line[..line.len().min(NAME_BYTES_MAX + 1)]).filter(|_| !is_folded);
-            match (colon, fields.last_mut()) {
-                (Some(colon), _) => {
-                    let name_end = begin + line[..colon].trim_ascii_end().len();
-                    fields.push(Field { begin: short(begin), name_end: short(name_end), end: short(end) });
+        for field in field::fields(&header) {
+            let Range { start, end } = field.range();
+            match (field.name(), fields.last_mut()) {
+                (Some(name), _) => {
+                    fields.push(Field { begin: short(start), name_end: short(start + name.len()), end: short(end) });
                 }
                 (None, Some(before)) => before.end = short(end),
                 (None, None) => {}
             }
-            begin = end;
         }
         let mut parsed = Self { header, fields, by_name: Vec::new() };
         let mut by_name: Vec<u32> = (0..short(parsed.fields.len())).collect();

@@ -5,9 +5,8 @@
 //!
 //! Pure functions without I/O. Only the header is buffered, at most [`HEADER_BYTES_MAX`].
 
-use std::ops::Range;
-
 use securanet_gateway::model::Address;
+use securanet_text::mime::field::{self, Field, Fields, Line};
 
 use crate::grammar::{
     Reply,
@@ -126,14 +125,13 @@ impl Collector {
 }
 
 fn kind(line: &[u8], has_fields: bool) -> LineKind {
-    if line == b"\r\n" {
-        return LineKind::Empty;
-    }
-    if has_fields && is_folded(line) {
-        return LineKind::Continuation;
+    match Line::of(line) {
+        Line::Empty => return LineKind::Empty,
+        Line::Continuation if has_fields => return LineKind::Continuation,
+        Line::Continuation | Line::Start => {}
     }
     let is_mbox = line.starts_with(b"From ") || line.starts_with(b">From ");
-    if name(line).is_some() {
+    if Field::new(line).has_valid_name() {
         LineKind::Field
     } else if !has_fields && is_mbox {
         LineKind::Mbox
@@ -142,40 +140,14 @@ fn kind(line: &[u8], has_fields: bool) -> LineKind {
     }
 }
 
-/// RFC 5322 2.2.3.
-const fn is_folded(line: &[u8]) -> bool {
-    matches!(line.first(), Some(b' ' | b'\t'))
-}
-
-/// `field-name *WSP ":"` (RFC 5322 3.6.8, 4.5): the name.
-fn name(line: &[u8]) -> Option<&[u8]> {
-    let colon = memchr::memchr(b':', line)?;
-    let name = line[..colon].trim_ascii_end();
-    let is_name = !name.is_empty() && name.iter().all(|byte| byte.is_ascii_graphic());
-    is_name.then_some(name)
-}
-
-/// A field's name in lower case, and its value.
-fn parse(field: &[u8]) -> (Vec<u8>, &[u8]) {
-    let colon = memchr::memchr(b':', field).unwrap_or(field.len());
-    let name = field[..colon].trim_ascii_end().to_ascii_lowercase();
-    (name, field.get(colon + 1..).unwrap_or_default())
+/// A field's name in lower case, and its value. The collector accepts only fields with a name.
+fn parse(field: Field<'_>) -> (Vec<u8>, &[u8]) {
+    (field.name().unwrap_or_default().to_ascii_lowercase(), field.value())
 }
 
 impl Header {
-    /// The ranges of its fields, continuations included.
-    fn fields(&self) -> Vec<Range<usize>> {
-        let mut fields: Vec<Range<usize>> = Vec::new();
-        let mut at = 0;
-        for line in self.bytes[..self.end].split_inclusive(|&byte| byte == b'\n') {
-            let next = at + line.len();
-            match fields.last_mut() {
-                Some(last) if is_folded(line) => last.end = next,
-                _ => fields.push(at..next),
-            }
-            at = next;
-        }
-        fields
+    fn fields(&self) -> Fields<'_> {
+        field::fields(&self.bytes[..self.end])
     }
 
     /// Inspects the header.
@@ -186,7 +158,7 @@ impl Header {
         let mut facts = Facts { has_eight_bit: !self.bytes[..self.end].is_ascii(), ..Facts::default() };
         let (mut froms, mut senders, mut is_resent) = (0, 0, false);
         for field in self.fields() {
-            let (name, value) = parse(&self.bytes[field]);
+            let (name, value) = parse(field);
             let is_empty = value.trim_ascii().is_empty();
             match name.as_slice() {
                 b"from" if !is_empty => {
@@ -219,8 +191,8 @@ impl Header {
     pub(crate) fn complete(&self, additions: &Additions) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes.len() + 512);
         for field in self.fields() {
-            let field = &self.bytes[field];
             let (name, value) = parse(field);
+            let field = field.raw();
             let is_empty = value.trim_ascii().is_empty();
             let replaced = match name.as_slice() {
                 b"from" => is_empty,

@@ -169,6 +169,11 @@ impl Quoted {
     }
 
     fn literal(&mut self, byte: u8, out: &mut Vec<u8>) {
+        let is_broken = self.column + 1 > ENCODED_LINE_MAX - 1;
+        // A line that the soft break creates must not look like a delimiter.
+        if is_broken && byte == b'-' {
+            return self.quote(byte, out);
+        }
         self.soft_break(1, out);
         out.push(byte);
     }

@@ -67,7 +67,7 @@ pub(crate) fn check(data: &[u8]) {
     let Ok(plan) = plan else { return };
     let out = written(message, &plan, message.len());
     assert_eq!(written(message, &plan, step), out, "the output depends on the pieces");
-    check_lines(&out, lines_are_short(&scan));
+    check_lines(&out, lines_are_short(&scan) && !scan.keeps_signed(path));
     assert!(plan.is_eight_bit() || out.is_ascii(), "non-ASCII output for a host without 8BITMIME");
     let converted = scan.needs_utf8() && !path.smtp_utf8;
     assert!(!converted || !scanned(&out, out.len()).needs_utf8(), "UTF-8 header for a host without SMTPUTF8");

@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-/// Bytes of a line to buffer: enough for a boundary or the beginning of a field.
-pub(super) const LINE_KEPT_MAX: usize = 1024;
 /// Bytes of a field to buffer.
 const FIELD_KEPT_MAX: usize = 16 * 1024;
 
@@ -33,7 +31,8 @@ pub(super) struct Field {
 }
 
 impl Line {
-    pub(super) fn push(&mut self, bytes: &[u8]) {
+    /// Adds bytes without LF, and buffers the first `kept_max` bytes of the line.
+    pub(super) fn push(&mut self, bytes: &[u8], kept_max: usize) {
         let Some(&last) = bytes.last() else { return };
         self.bare_cr |= self.cr || memchr::memchr(b'\r', &bytes[..bytes.len() - 1]).is_some();
         self.cr = last == b'\r';
@@ -41,7 +40,7 @@ impl Line {
         if !bytes.is_ascii() {
             self.high_bytes += bytes.iter().filter(|byte| !byte.is_ascii()).count() as u64;
         }
-        let room = LINE_KEPT_MAX - self.kept.len();
+        let room = kept_max - self.kept.len();
         self.kept.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 

@@ -19,6 +19,7 @@ mod pieces;
 mod plan;
 mod scan;
 mod scanner;
+mod signed;
 #[cfg(test)]
 mod tests;
 mod words;

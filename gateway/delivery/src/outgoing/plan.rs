@@ -10,18 +10,19 @@
 //! | bytes above 127 in a leaf part, no 8BITMIME | the part is encoded as quoted-printable (text) or base64 |
 //! | either of them outside of the parts | lines broken, `?` for each such byte |
 //! | a long line in multipart/signed or /encrypted, or in an unknown encoding | none, because a change would certainly damage the part, while the next host may accept it |
-//! | bytes above 127 there, no 8BITMIME | [`Unsendable`] 5.6.3 |
+//! | a long line in the body or a signed field of a message with a DKIM signature | none, because the signature would fail, and with it DMARC; unless bytes above 127 need a conversion anyway |
+//! | bytes above 127 in multipart/signed or /encrypted, or in an unknown encoding, no 8BITMIME | [`Unsendable`] 5.6.3 |
 //! | bytes above 127 in a part's header, no 8BITMIME | [`Unsendable`] 5.6.3 |
 //! | UTF-8 in the message's header, no SMTPUTF8 | encoded words (RFC 2047) if mail clients show the same text, else [`Unsendable`] 5.6.7 |
 //! | other bytes above 127 in the message's header | none with 8BITMIME, else [`Unsendable`] 5.6.3 |
-//! | bare CR or LF | replaced by CRLF |
+//! | bare CR or LF | replaced by CRLF, also in signed mail |
 
 use std::{collections::HashMap, ops::Range};
 
 use super::{
     encode::{Encoder, Quoted, RewrapQuoted},
     field::{Kind, TransferEncoding},
-    scan::{HighBytes, Leaf, ROWS_MAX, Scan},
+    scan::{HighBytes, Leaf, LongLine, ROWS_MAX, Scan},
 };
 
 /// The relevant extensions of the next host, from its reply to EHLO.
@@ -154,8 +155,7 @@ impl Scan {
     /// Whether there are bytes above 127 anywhere.
     #[must_use]
     pub fn is_eight_bit(&self) -> bool {
-        let parts = self.leaves.iter().any(|leaf| leaf.high_bytes > 0) || self.unshown.iter().any(|l| l.high_bytes > 0);
-        parts || self.header != HighBytes::Ascii || self.part_headers != HighBytes::Ascii
+        self.has_eight_bit_parts() || self.header != HighBytes::Ascii || self.part_headers != HighBytes::Ascii
     }
 
     /// Whether the header has non-ASCII UTF-8, which requires SMTPUTF8.
@@ -181,21 +181,14 @@ impl Scan {
             };
             edits.extend(self.ascii_fields.iter().map(ascii_fields));
         }
-        let mut encoded = false;
-        for leaf in &self.leaves {
-            encoded |= self.edit_leaf(leaf, narrow, &mut edits)?;
+        let keeps_signed = self.keeps_signed(path);
+        if !keeps_signed {
+            self.edit_body(narrow, &mut edits)?;
         }
-        let mut unshown = self.unshown.iter().filter(|unshown| !unshown.protected && (narrow || unshown.long_lines));
-        edits.extend(unshown.by_ref().map(|unshown| Edit { range: unshown.range.clone(), with: With::Unshown }));
-        if narrow {
-            let with = || With::Bytes(b"Content-Transfer-Encoding: 7bit\r\n".to_vec());
-            edits.extend(self.containers.iter().map(|range| Edit { range: range.clone(), with: with() }));
-        }
-        if let Some(at) = self.header_end.filter(|_| encoded && !self.has_mime_version) {
-            edits.push(Edit { range: at..at, with: With::Bytes(b"MIME-Version: 1.0\r\n".to_vec()) });
-        }
-        let fold = |range: &Range<u64>| Edit { range: range.clone(), with: With::Fold };
-        edits.extend(self.long_header_lines.iter().map(fold));
+        let is_unsigned =
+            |line: &LongLine| line.own_field.as_ref().is_some_and(|name| !self.signatures.cover_field(name));
+        let folded = self.long_header_lines.iter().filter(|line| !keeps_signed || is_unsigned(line));
+        edits.extend(folded.map(|line| Edit { range: line.range.clone(), with: With::Fold }));
         Ok(Plan {
             size_bytes_about: self.size_after(&edits),
             eight_bit: !narrow && self.is_eight_bit(),
@@ -203,6 +196,33 @@ impl Scan {
             edits: in_order(edits),
             fix_line_ends: self.bare_line_ends,
         })
+    }
+
+    /// Whether the message has a DKIM signature, and the host takes its body without a conversion.
+    pub(super) fn keeps_signed(&self, path: Path) -> bool {
+        self.signatures.cover_body() && !(path.is_narrow() && self.has_eight_bit_parts())
+    }
+
+    fn has_eight_bit_parts(&self) -> bool {
+        self.leaves.iter().any(|leaf| leaf.high_bytes > 0) || self.unshown.iter().any(|text| text.high_bytes > 0)
+    }
+
+    /// Adds the edits of all parts, and of the fields that describe them.
+    fn edit_body(&self, narrow: bool, edits: &mut Vec<Edit>) -> Result<(), Unsendable> {
+        let mut encoded = false;
+        for leaf in &self.leaves {
+            encoded |= self.edit_leaf(leaf, narrow, edits)?;
+        }
+        let unshown = self.unshown.iter().filter(|unshown| !unshown.protected && (narrow || unshown.long_lines));
+        edits.extend(unshown.map(|unshown| Edit { range: unshown.range.clone(), with: With::Unshown }));
+        if narrow {
+            let with = || With::Bytes(b"Content-Transfer-Encoding: 7bit\r\n".to_vec());
+            edits.extend(self.containers.iter().map(|range| Edit { range: range.clone(), with: with() }));
+        }
+        if let Some(at) = self.header_end.filter(|_| encoded && !self.has_mime_version) {
+            edits.push(Edit { range: at..at, with: With::Bytes(b"MIME-Version: 1.0\r\n".to_vec()) });
+        }
+        Ok(())
     }
 
     /// Detects problems that no edit can solve.

@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
-use super::field::{Kind, TransferEncoding};
+use super::{
+    field::{Kind, TransferEncoding},
+    signed::Signatures,
+};
 
 /// Maximum number of parts, containers and lines that may need a change.
 pub(super) const ROWS_MAX: usize = 10_000;
@@ -71,6 +74,15 @@ pub(super) struct Unshown {
     pub(super) protected: bool,
 }
 
+/// A line of a header, or a delimiter, that is too long.
+#[derive(Clone, Debug)]
+pub(super) struct LongLine {
+    /// Without its CRLF.
+    pub(super) range: Range<u64>,
+    /// In the header of the message itself: the name of its field, in lower case.
+    pub(super) own_field: Option<Vec<u8>>,
+}
+
 /// The result of scanning a message.
 #[derive(Clone, Debug, Default)]
 pub struct Scan {
@@ -83,8 +95,8 @@ pub struct Scan {
     pub(super) unshown: Vec<Unshown>,
     /// Content-Transfer-Encoding fields of multiparts and enclosed messages with the value 8bit or binary.
     pub(super) containers: Vec<Range<u64>>,
-    /// Header lines that are too long, without their CRLF.
-    pub(super) long_header_lines: Vec<Range<u64>>,
+    pub(super) long_header_lines: Vec<LongLine>,
+    pub(super) signatures: Signatures,
     /// A header line is too long, but inside of a protected part.
     pub(super) has_protected_long_header: bool,
     /// Return-Path fields of the message itself.

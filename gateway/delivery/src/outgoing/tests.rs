@@ -199,6 +199,51 @@ fn rfc_1847_signed_part_is_never_changed() {
     assert_eq!(scanned(&high, 5).plan(NARROW), Err(Unsendable::EightBitProtected));
 }
 
+const SIGNATURE: &str = "DKIM-Signature: v=1; d=example.org; bh=x;\n h = From :\n References; b=y\n";
+
+#[test]
+fn rfc_6376_signed_message_keeps_its_long_lines() {
+    let long = "word ".repeat(400);
+    let unsigned = format!(
+        "References: {long}\nContent-Type: multipart/mixed; boundary=b\nContent-Transfer-Encoding: 8bit\n\n{long}\n--b\n\
+         Content-Description: {long}\n\n{long}\n--b\nContent-Transfer-Encoding: base64\n\n{}\n--b--\n",
+        "QUJD".repeat(600)
+    );
+    let signed = crlf(&format!("{SIGNATURE}{unsigned}"));
+    for path in [WIDE, NARROW] {
+        assert_eq!(text(&leaves(&signed, path)), text(&signed));
+    }
+    let added = leaves(&[&crlf(&format!("X-Report: {long}\n"))[..], &signed].concat(), WIDE);
+    assert_narrow(added.strip_suffix(&signed[..]).unwrap());
+    assert_narrow(&leaves(&crlf(&format!("Content-Type: message/rfc822\n\n{SIGNATURE}{unsigned}")), WIDE));
+}
+
+#[test]
+fn signed_message_is_changed_where_it_could_not_be_sent_otherwise() {
+    let long = "word ".repeat(400);
+    let eight_bit = crlf(&format!("{SIGNATURE}References: {long}\n\nü {long}\n"));
+    assert_eq!(leaves(&eight_bit, WIDE), eight_bit);
+    assert_narrow(&leaves(&eight_bit, NARROW));
+    let bare = [&crlf(SIGNATURE)[..], format!("\r\n{long}\n.\ra\r\n").as_bytes()].concat();
+    assert_eq!(leaves(&bare, WIDE), crlf(&format!("{SIGNATURE}\n{long}\n.\na\n")));
+}
+
+#[test]
+fn parts_are_those_that_imap_shows() {
+    let message = crlf(
+        "Content-Type: multipart/mixed; boundary*0=a; boundary*1=b\n\n--ab text\n\nä und sonst nichts weiter\n--ab--\n",
+    );
+    let narrow = text(&leaves(&message, NARROW));
+    assert!(narrow.contains("--ab text\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n=C3=A4"), "{narrow}");
+}
+
+#[test]
+fn soft_break_creates_no_delimiter() {
+    let body = format!("{}--b\nä", "x".repeat(75));
+    let message = crlf(&format!("Content-Type: multipart/mixed; boundary=b\n\n--b\n\n{body}\n--b--\n"));
+    assert_eq!(text(&leaves(&message, NARROW)).matches("\n--b").count(), 2);
+}
+
 #[test]
 fn rfc_2047_utf8_header_becomes_encoded_words() {
     let message = crlf("From: Jörg\n Müller <j@example.org>\nTo: b@example.org\nSubject: Grüße\n aus Köln\n\nx\n");
@@ -260,7 +305,8 @@ fn fields_of_parts_are_not_those_of_the_message() {
 
 #[test]
 fn random_messages_are_converted_or_rejected() {
-    let seeds: [&[u8]; 8] = [
+    let seeds: [&[u8]; 9] = [
+        b"\x03\x07DKIM-Signature: h=a:b\r\nA: b\r\nC: d\r\n\r\ntext\n.\r\n",
         b"\x03\x05Return-Path: <a@b>\r\nFrom: a@example.org\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; \
           boundary=b\r\nContent-Transfer-Encoding: 8bit\r\n\r\npr\xc3\xa4\r\n--b\r\nContent-Type: text/plain\r\n\r\nGr\xc3\xbc\xc3\x9fe =\r\n--b--\r\n",
         b"\x01\x01Content-Type: multipart/signed; boundary=\"s s\"\r\n\r\n--s s\r\nContent-Type: multipart/digest; \

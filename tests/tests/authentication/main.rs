@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod actions;
+mod attachments;
 mod domain_check;
 mod filter_faults;
 mod filters;

@@ -15,6 +15,7 @@ pub mod grammar;
 mod login;
 pub mod metric;
 mod outage;
+mod password_change;
 mod recipient;
 mod schema;
 pub mod server;

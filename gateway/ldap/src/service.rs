@@ -7,7 +7,7 @@ use securanet_gateway::{
     client::{StoreClient, request_id},
     contacts::AddressBooks,
     model::{
-        Address, SiteName,
+        Address, SiteName, UnixMillis,
         outbound::WorkerId,
         source::{EntryId, ProblemSubject, Source, SourceCommand, SourceName, SyncReport},
     },
@@ -165,6 +165,19 @@ impl SourceClient for Ldap {
 
     fn user_access<'a>(&'a self, source: &'a Source, ids: &'a [EntryId]) -> Response<'a, Vec<UserAccess>> {
         Box::pin(async move { self.servers(source)?.user_access(ids).await })
+    }
+
+    fn password_changed<'a>(
+        &'a self,
+        source: &'a Source,
+        id: &'a EntryId,
+        set: UnixMillis,
+    ) -> Response<'a, UnixMillis> {
+        Box::pin(async move {
+            let servers = self.servers(source)?;
+            let _request = servers.requests.acquire().await;
+            servers.password_changed(id, set).await
+        })
     }
 
     fn checks_passwords<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, bool> {

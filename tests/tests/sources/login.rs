@@ -296,6 +296,9 @@ fn secured_account_is_refused_until_its_windows_password_changes() {
         expect_login(&server, &user(1), WINDOWS_PASSWORD, "OK")?;
         server.cli(&["account", "secure", &user(1)], "")?;
         expect_login(&server, &user(1), WINDOWS_PASSWORD, REFUSED)?;
+        // "Must change password" is ticked and unticked.
+        ["0", "-1"].iter().try_for_each(|time| controller.set(&user_dn(1), &[("pwdLastSet", time)]))?;
+        expect_login(&server, &user(1), WINDOWS_PASSWORD, REFUSED)?;
         controller.set_password(&user_dn(1), "Next.Pa55")?;
         expect_login(&server, &user(1), "Next.Pa55", "OK")
     });

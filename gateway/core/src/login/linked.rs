@@ -126,7 +126,7 @@ impl LinkedLogin<'_> {
         let _turn = turn;
         let began = Instant::now();
         let outcome = match self.logins.sources.client.login_entry(self.source, &self.link.entry).await {
-            Ok(Some(entry)) if self.set_after.is_some_and(|after| entry.password_set <= after) => {
+            Ok(Some(entry)) if self.is_revoked(&entry).await? => {
                 return Err(LoginError::Refused);
             }
             Ok(Some(entry)) => self.ask_source(entry).await,
@@ -157,6 +157,21 @@ impl LinkedLogin<'_> {
 
     fn cached(&self) -> Option<&CachedVerifier> {
         access::verifier(self.link)
+    }
+
+    /// Whether the source still has the password that `account secure` has revoked.
+    async fn is_revoked(&self, entry: &LoginEntry) -> Result<bool, LoginError> {
+        let Some(after) = self.set_after else { return Ok(false) };
+        if entry.password_set <= after {
+            return Ok(true);
+        }
+        match self.logins.sources.client.password_changed(self.source, &self.link.entry, entry.password_set).await {
+            Ok(changed) => Ok(changed <= after),
+            Err(fault) => {
+                tracing::warn!(account = %self.account.address, %fault, "login of a secured account deferred");
+                Err(LoginError::SourceUnavailable)
+            }
+        }
     }
 
     async fn await_turn(&self) -> Result<Option<tokio::sync::OwnedSemaphorePermit>, StoreError> {

@@ -57,6 +57,16 @@ pub trait SourceClient: Send + Sync + 'static {
         Box::pin(async { Err(fault) })
     }
 
+    /// When a user's password was really changed. That may be before `set`, its [`LoginEntry::password_set`].
+    fn password_changed<'a>(
+        &'a self,
+        _source: &'a Source,
+        _id: &'a EntryId,
+        set: UnixMillis,
+    ) -> Response<'a, UnixMillis> {
+        Box::pin(async move { Ok(set) })
+    }
+
     /// Takes the same steps as [`Self::login_entry`] for a user that does not exist. Returns whether a wrong password
     /// of an existing user would be sent to the source now.
     fn checks_passwords<'a>(&'a self, source: &'a Source) -> BoxFuture<'a, bool>;

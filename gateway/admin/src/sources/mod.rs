@@ -50,7 +50,10 @@ pub(crate) async fn find(api: &Api, name: &str) -> Result<Source, ApiError> {
 async fn view(api: &Api, source: Source) -> Result<SourceView, ApiError> {
     let state = api.client.source_state(&source.name, Freshness::Now).await?;
     let published_in = api.client.publication(&source.name).await?;
-    Ok(SourceView::new(source, state, published_in))
+    let trusted_route = api.client.trusted_route(&source.name).await?;
+    let mut view = SourceView::new(source, state, published_in);
+    view.trusted_route = trusted_route;
+    Ok(view)
 }
 
 /// Lists the sources.
@@ -91,9 +94,10 @@ pub(crate) async fn create(
             ApiError::conflict(format!("source {name} exists already")).remedy("change it with `securanet source set`")
         );
     }
+    let trusted_route = settings.trusted_route((None, None), api.node.routes().as_deref())?;
     let source = settings.into_new(name, api.node.routes().as_deref())?;
     let source = access(&api)?.client.discover(source).await?;
-    Ok((StatusCode::CREATED, put(&api, source).await?))
+    Ok((StatusCode::CREATED, put(&api, source, trusted_route).await?))
 }
 
 /// Changes a source. Settings for LDAP are checked at each server first.
@@ -105,13 +109,23 @@ pub(crate) async fn update(
     input::Json(settings): input::Json<SourceSettings>,
 ) -> Result<Json<SourceView>, ApiError> {
     let before = find(&api, &name).await?;
+    let trusted_route = api.client.trusted_route(&before.name).await?;
+    let routes_before = (before.exchange.route.as_deref(), trusted_route.as_deref());
+    let trusted_route = settings.trusted_route(routes_before, api.node.routes().as_deref())?;
     let source = settings.apply(before.clone(), api.node.routes().as_deref())?;
     let is_ldap_unchanged = before == Source { exchange: before.exchange.clone(), ..source.clone() };
-    put(&api, if is_ldap_unchanged { source } else { access(&api)?.client.discover(source).await? }).await
+    let source = if is_ldap_unchanged { source } else { access(&api)?.client.discover(source).await? };
+    put(&api, source, trusted_route).await
 }
 
-async fn put(api: &Api, source: Source) -> Result<Json<SourceView>, ApiError> {
+async fn put(api: &Api, source: Source, trusted_route: Option<String>) -> Result<Json<SourceView>, ApiError> {
+    if trusted_route.is_some() && !api.client.supports_sender_rules() {
+        return Err(StoreError::NeedsUpgrade { nodes: api.client.store().levels().outdated().to_vec() }.into());
+    }
     change(api, SourceCommand::Put(Box::new(source.clone())).into()).await?;
+    if trusted_route != api.client.trusted_route(&source.name).await? {
+        change(api, SourceCommand::TrustRoute(source.name.clone(), trusted_route).into()).await?;
+    }
     view(api, source).await.map(Json)
 }
 

@@ -31,7 +31,8 @@ const DOCUMENT_ENTRIES: [&[u8]; 4] =
 pub(super) enum Content {
     /// A type that can be blocked.
     Typed(&'static str),
-    ZipDocument,
+    /// An office document or an Outlook message.
+    Document,
     Image,
     /// The header of a message.
     Header,
@@ -150,8 +151,9 @@ fn content_of(start: &[u8]) -> Content {
         || start.get(30..).is_some_and(|name| DOCUMENT_ENTRIES.iter().any(|entry| name.starts_with(entry)));
     let is_text = start.iter().all(|byte| !byte.is_ascii_control() || b"\t\r\n\x0c\x1b".contains(byte));
     match signature {
-        Some((_, "zip")) if is_document() => Content::ZipDocument,
+        Some((_, "zip")) if is_document() => Content::Document,
         Some((_, kind)) if *kind != "exe" || start.contains(&0) => Content::Typed(kind),
+        _ if start.starts_with(Compound::SIGNATURE) => Content::Document,
         _ if IMAGES.iter().any(|signature| start.starts_with(signature)) => Content::Image,
         _ if !is_text => Content::Unknown,
         _ if is_header(start) => Content::Header,

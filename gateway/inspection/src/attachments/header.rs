@@ -73,6 +73,11 @@ impl Fields {
 
     pub(super) fn begin_field(&mut self, line: &[u8], found: &mut Found) {
         let text = line.trim_ascii_start();
+        // Exchange takes a parameter from a line that is not indented.
+        if self.is_wanted && is_name_parameter(text) {
+            self.continue_field(b";", found);
+            return self.continue_field(text, found);
+        }
         self.is_wanted = has_prefix(text);
         if self.is_wanted && self.bytes.len() + text.len() <= FIELDS_BYTES_MAX {
             self.starts.push(self.bytes.len());
@@ -150,6 +155,13 @@ impl Description {
         }
         parameters
     }
+}
+
+fn is_name_parameter(line: &[u8]) -> bool {
+    let end = memchr::memchr2(b'=', b'*', line);
+    end.is_some_and(|end| {
+        ["name", "filename"].iter().any(|key| line[..end].trim_ascii().eq_ignore_ascii_case(key.as_bytes()))
+    })
 }
 
 fn has_prefix(text: &[u8]) -> bool {

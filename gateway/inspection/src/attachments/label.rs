@@ -160,7 +160,7 @@ impl Label {
         match content {
             Content::Typed("zip") if is_named_document || is_declared_document => {}
             Content::Typed(kind) => found.add(kind),
-            Content::ZipDocument | Content::Image | Content::Header | Content::Text { .. } | Content::Unknown => {}
+            Content::Document | Content::Image | Content::Header | Content::Text { .. } | Content::Unknown => {}
         }
     }
 
@@ -177,7 +177,7 @@ impl Label {
         extension == "com"
             && match content {
                 Content::Typed(kind) => matches!(kind, "pdf" | "zip" | "gz"),
-                Content::ZipDocument | Content::Image | Content::Header => true,
+                Content::Document | Content::Image | Content::Header => true,
                 Content::Text { has_words } => source == Source::Phrase || has_words && self.declared == Declared::Text,
                 Content::Unknown => false,
             }

@@ -161,6 +161,7 @@ fn every_reading_of_a_name_counts() {
         "filename*0=a.; filename*1=txt; filename*1=js",
         "filename*0=a.; filename*1=js; filename*1=txt",
         "filename=a.j; filename*1=s",
+        "\nfilename=\"a.js\"",
         "filename*0=\"=?utf-8?Q?a=2\"; filename*1=\"Ejs?=\"",
         "filename*=utf-16be''%00a%00.%00j%00s",
         "filename*=unknown''a.%6As",
@@ -285,6 +286,7 @@ fn uuencoded_files_are_found() {
     check(&format!("Content-Type: a/b\nContent-Transfer-Encoding: x-uuencode\n\n{}", uuencoded("a", PROGRAM)), "exe");
     check(&part("text/plain", uuencoded("a.docx", ZIP)), "docx");
     check(&format!("\nbegin-base64 644 a\n{}====", base64(PROGRAM)), "exe");
+    check(&format!("\nbegin 2027 with example.com\n{}\ntext\n{0}", "-".repeat(20)), "");
     check("\n=ybegin line=128 size=1 name=a.js\nx\n=yend", "js");
     check("\nThe first line is\nbegin 644 a.exe\nand data follows.\n-- \nANN", "");
     assert_eq!(scan(&format!("Subject: no MIME\n\n{}", uuencoded("a.js", b"x"))), "js");
@@ -309,6 +311,7 @@ fn attachments_in_tnef_are_found() {
 fn attachments_in_an_outlook_message_are_found() {
     check(&part("a/b; name=a.msg", outlook("a.js", b"x")), "js msg");
     check(&part("a/b", outlook("a.txt", PROGRAM)), "exe txt");
+    check(&part("a/b; name=\"Order at example.com\"", outlook("a.txt", b"x")), "txt");
     check(&part("a/b", &outlook("a.txt", b"x")[..1536]), "an Outlook message is damaged");
     check(&part("a/b; name=a.doc", &outlook("a.js", b"x")[..1024]), "doc");
 }

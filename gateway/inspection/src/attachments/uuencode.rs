@@ -70,8 +70,8 @@ fn end(block: &mut Option<Block>, found: &mut Found) {
 impl Block {
     fn begin(line: &[u8]) -> Option<Self> {
         let (word, rest) = line.split_at(line.iter().take(13).position(|byte| b" \t".contains(byte))?);
-        let is_base64 = word.eq_ignore_ascii_case(b"begin-base64");
-        if !is_base64 && !word.eq_ignore_ascii_case(b"begin") {
+        let is_base64 = word == b"begin-base64";
+        if !is_base64 && word != b"begin" {
             return None;
         }
         // Outlook needs no mode, but then a second space.
@@ -89,6 +89,10 @@ impl Block {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let Some((&count, data)) = line.split_first() else { return };
+        // A rule, such as a line of dashes, is no data.
+        if self.file.is_none() && self.base64.is_none() && data.trim_ascii_end().iter().all(|&byte| byte == count) {
+            return;
+        }
         let may_be_short = std::mem::take(&mut self.is_first_line) || self.file.is_some();
         let mut decoded = Vec::new();
         match &mut self.base64 {

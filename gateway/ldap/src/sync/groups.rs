@@ -40,6 +40,7 @@ pub(super) fn hand_over(inputs: &Inputs<'_>, plan: &mut Plan, existing: &Existin
             notes.push(format!("{name} is expanded by Exchange: {reason}"));
         } else {
             values.kind = EntryKind::Moving;
+            plan.deferred_groups += 1;
             let remedy = if inputs.has_route { "enable the group in Exchange" } else { "give the source a --route" };
             plan.conflicts.push(format!("{name}: its mail is deferred: {reason}; change the group, or {remedy}"));
         }

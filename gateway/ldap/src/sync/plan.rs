@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) notes: Vec<String>,
     /// Entries on Exchange that are left out because there is no route.
     pub(super) skipped: usize,
+    /// Groups that can be expanded on neither side.
+    pub(super) deferred_groups: usize,
     /// The users of accounts that still exist in the source, but not among the chosen entries.
     pub(super) left: BTreeSet<EntryId>,
 }
@@ -209,7 +211,7 @@ impl Plan {
             ),
             count(|kind| matches!(kind, EntryKind::Elsewhere | EntryKind::User(User { is_on_exchange: true, .. })))
                 + self.skipped,
-            count(|kind| *kind == EntryKind::List),
+            count(|kind| *kind == EntryKind::List) + self.deferred_groups,
             count(|kind| matches!(kind, EntryKind::Contact(_))),
         )
     }

@@ -121,7 +121,7 @@ fn primary_group_counts_and_a_user_who_leaves_the_base_is_only_disabled() {
         let rename = format!("dn: {}\nchangetype: modrdn\nnewrdn: CN=Out\ndeleteoldrdn: 1\n", user_dn(2));
         controller.modify(&format!("{rename}newsuperior: {COMPANY}\n"))?;
         await_state(&server, &user(2), "disabled")?;
-        expect_login(&server, &user(2), WINDOWS_PASSWORD, DISABLED)?;
+        expect_login(&server, &user(2), WINDOWS_PASSWORD, REFUSED)?;
         controller.modify(&format!("dn: CN=Out,{COMPANY}\nchangetype: delete\n"))?;
         await_state(&server, &user(2), "missing")
     });

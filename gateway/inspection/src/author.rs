@@ -63,6 +63,9 @@ fn only_domain(value: &[u8]) -> Option<DomainName> {
             }
         }
     }
+    if has_joined_addresses(value) {
+        return None;
+    }
     // Of `<a@a.example> <b@b.example>`, ENVELOPE has the last one, and other programs show the first.
     only.filter(|only| {
         let bracketed = bracketed(value);
@@ -72,6 +75,25 @@ fn only_domain(value: &[u8]) -> Option<DomainName> {
         };
         bracketed.len() <= count || bracketed.iter().all(is_same)
     })
+}
+
+/// Whether one address has two `@` outside of quotes, as in `a@a.example b@b.example`: programs differ on which counts.
+/// A display name before angle brackets, and a route within them, are no part of the address.
+fn has_joined_addresses(value: &[u8]) -> bool {
+    let (mut cursor, mut signs) = (Cursor::new(value), 0_usize);
+    while let Some(byte) = cursor.peek() {
+        if byte == b'"' && cursor.quoted().is_some() || byte == b'(' && cursor.comment().is_some() {
+            continue;
+        }
+        cursor.advance();
+        match byte {
+            b'@' => signs += 1,
+            b',' | b';' | b':' if signs > 1 => return true,
+            b',' | b';' | b':' | b'<' => signs = 0,
+            _ => {}
+        }
+    }
+    signs > 1
 }
 
 /// The texts with an `@` in angle brackets, outside of quotes and comments.
@@ -145,6 +167,7 @@ mod tests {
     fn odd_spellings_have_the_domain_that_is_shown() {
         for from in [
             "desk@bank.example>",
+            "desk@bank.example <desk@bank.example>",
             "Bank <desk@bank.example >",
             "\"Bank <news@other.example>\"@bank.example",
             "Bank <desk@BANK.example.>",
@@ -165,6 +188,8 @@ mod tests {
             "From: <desk@bank.example> <a@other.example>",
             "From: \"desk@bank.example\", a@other.example",
             "From: =?utf-8?q?desk=40bank.example?=, a@other.example",
+            "From: desk@bank.example a@other.example",
+            "From: <desk@bank.example@other.example>",
             "From: desk@bank.example..",
             "From: desk@bank.example\0.other.example",
             "From\r\n : desk@bank.example",

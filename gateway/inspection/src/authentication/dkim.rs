@@ -93,7 +93,10 @@ fn first_key(texts: &[Vec<u8>]) -> Option<Txt> {
 /// `s=`, name no other hash or service, and exclude nothing.
 fn excludes_signatures(tag: &Tag<'_>) -> bool {
     match (tag.name().as_str(), tag.word()) {
-        ("h", hashes) => hashes.contains(|c: char| c.is_ascii_digit()) && !hashes.contains("256"),
+        ("h", hashes) => {
+            let is_other = |hash: &str| ["sha1", "sha384", "sha512", "md5"].iter().any(|other| hash.ends_with(other));
+            hashes.replace('-', "").trim_matches([':', ',']).split([':', ',']).all(is_other)
+        }
         ("s", services) => services.contains("tlsrpt") && !services.contains("mail") && !services.contains('*'),
         _ => false,
     }
@@ -173,8 +176,17 @@ mod tests {
         for tags in ["h=sha1", "v=DKIM1; H = SHA1", "h=sha512", "s=tlsrpt", "v=DKIM2"] {
             assert!(!is_key(tags), "{tags}");
         }
-        for tags in ["h=sha1:sha256", "h=rsa-sha256", "h=", "s=tlsrpt:email", "s=*", "s=s1", "t=y; v=dkim1", "n=a;b c"]
-        {
+        for tags in [
+            "h=sha1:sha256",
+            "h=rsa-sha256",
+            "h=sha265",
+            "h=",
+            "s=tlsrpt:email",
+            "s=*",
+            "s=s1",
+            "t=y; v=dkim1",
+            "n=a;b c",
+        ] {
             assert!(is_key(tags), "{tags}");
         }
     }

@@ -21,6 +21,8 @@ use crate::message::Message;
 /// has at most so many fields before it, not counting `Received`, and at most this size.
 const FIELDS_BEFORE_MAX: usize = 200;
 const FROM_BYTES_MAX: usize = 8 * 1024;
+/// Room for the fields that we and the filters add; the store reads 256.
+const ADDED_FIELDS_MAX: usize = 256 - FIELDS_BEFORE_MAX;
 
 /// The domain in From. `None` if there is none, or if a mail program may show another one.
 pub(crate) fn domain(message: &Message) -> Option<DomainName> {
@@ -29,10 +31,19 @@ pub(crate) fn domain(message: &Message) -> Option<DomainName> {
     let (before, from) = candidates.next()?;
     let has_second = candidates.next().is_some()
         || message.is_repaired() && fields(message.received_header()).filter(may_be_from).count() > 1;
-    if has_second || !from.is("from") || before > FIELDS_BEFORE_MAX || from.value().len() > FROM_BYTES_MAX {
+    if has_second || !from.is("from") || from.value().len() > FROM_BYTES_MAX {
+        return None;
+    }
+    if before > FIELDS_BEFORE_MAX && !is_in_envelope(&message.header) {
         return None;
     }
     only_domain(from.value())
+}
+
+/// Whether the store still reaches From after the fields that it counts, also if we add some.
+fn is_in_envelope(header: &[u8]) -> bool {
+    let added = b"To:\r\n".repeat(ADDED_FIELDS_MAX);
+    !envelope::of_message(&[added.as_slice(), header].concat()).from.is_empty()
 }
 
 /// Whether some program takes this field for From, although other bytes or a line break surround the name.

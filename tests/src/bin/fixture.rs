@@ -51,8 +51,9 @@ fn main() -> anyhow::Result<()> {
     fs::create_dir_all(folder)?;
     pack(server.folder(), &folder.join("data.tar.gz"))?;
     server.restart()?;
-    let mut said = run_commands(&server, "ann", &QUESTIONS)?;
-    said.extend(run_commands(&server, "ann", &["EXAMINE \"Work/Über\"", ALL, "STATUS \"Work/Über\" (MESSAGES)"])?);
+    // One session for each account, as in the test: the first command that enables CONDSTORE gets another line.
+    let of_folder = ["EXAMINE \"Work/Über\"", ALL, "STATUS \"Work/Über\" (MESSAGES)"];
+    let mut said = run_commands(&server, "ann", &[&QUESTIONS[..], &of_folder[..]].concat())?;
     said.extend(run_commands(&server, "bob", &QUESTIONS)?);
     Fixture::write(folder, &device_password, &said)
 }

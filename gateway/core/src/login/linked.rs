@@ -130,7 +130,7 @@ impl LinkedLogin<'_> {
                 return Err(LoginError::Refused);
             }
             Ok(Some(entry)) => self.ask_source(entry).await,
-            Ok(None) if self.link.state == UserState::Missing => return Err(LoginError::Refused),
+            Ok(None) if self.link.state != UserState::Enabled => return Err(LoginError::Refused),
             // The user may be deleted, or the service account may have lost a permission: neither login nor refusal.
             Ok(None) => return Err(LoginError::SourceUnavailable),
             Err(_) => Err(Failure::NoResponse),

@@ -191,7 +191,8 @@ impl Editor<'_> {
                 let held = self.commit.smtp.member_limit.reserve(&self.origin, accepted.target_count());
                 edited.envelope.held.extend(held.map_err(Obstacle::Temporary)?);
                 let submitter = original.submitter.as_deref();
-                entry.rcpt.notify = self.commit.smtp.recipients.allowed_notify(entry.rcpt.notify, submitter).await;
+                let (recipients, mail) = (&self.commit.smtp.recipients, &edited.envelope.mail);
+                entry.rcpt.notify = recipients.allowed_notify(&entry.rcpt, mail, submitter, self.is_exchange).await;
             }
             edited
                 .envelope

@@ -105,9 +105,12 @@ pub(crate) async fn release(
 ) -> Result<Json<ReleasedAccount>, ApiError> {
     let account = find(&api, &address).await?;
     change(&api, ProtectionCommand::Release(account.id).into()).await?;
-    measures::hold_new_mail(&api.client, &account, false).await?;
+    // While a shard is unavailable, the mail in the others is still released.
+    let ended = measures::hold_new_mail(&api.client, &account, false).await;
+    let recipients = measures::operate(&api.client, &account, &Action::Release).await?;
+    ended?;
     tracing::info!(account = %account.address, "account released");
-    Ok(Json(ReleasedAccount { recipients: measures::operate(&api.client, &account, &Action::Release).await? }))
+    Ok(Json(ReleasedAccount { recipients }))
 }
 
 /// The held and blocked accounts, for the status; none if the directory does not respond.

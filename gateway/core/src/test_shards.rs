@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
+use parking_lot::Mutex;
 use proptest::test_runner::{Config, RngSeed};
 use securanet_engine::Space;
 use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
@@ -45,6 +46,8 @@ pub(crate) struct Shards {
     level: Option<Level>,
     /// Whether commits fail.
     pub(crate) lacks_majority: AtomicBool,
+    /// A group whose commits fail.
+    pub(crate) broken: Mutex<Option<GroupId>>,
 }
 
 impl Shards {
@@ -96,6 +99,9 @@ impl Store for Shards {
         Box::pin(async move {
             if self.lacks_majority.load(Ordering::Relaxed) {
                 return Err(StoreError::Unavailable("no majority".to_owned()));
+            }
+            if *self.broken.lock() == Some(request.group) {
+                return Err(StoreError::Internal("the group has failed".to_owned()));
             }
             Ok(Executed { replies: self.apply(request.group, request.commands), index: 1 })
         })

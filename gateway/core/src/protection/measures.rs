@@ -1,7 +1,9 @@
 //! Holds and releases the outbound mail of an account that seems to be compromised.
 //!
-//! What it submits is queued in its shard. What it forwards may be queued in any shard.
+//! What it submits is queued in its shard. What it forwards may be queued in any shard. One that is unavailable does not
+//! keep a measure from the others.
 
+use futures::future::join_all;
 use securanet_model::{
     Answer, Command, Freshness, GroupId, Query, Reply, StoreError, UnixMillis,
     directory::{Account, DirectoryAnswer, DirectoryQuery},
@@ -30,8 +32,7 @@ pub(super) async fn take(
 ) -> Result<(), StoreError> {
     let address = &account.address;
     if measure != Measure::Notify {
-        hold_new_mail(client, account, true).await?;
-        operate(client, account, &Action::Hold).await?;
+        hold(client, account).await?;
     }
     let (name, effect) = match measure {
         Measure::Notify => ("notify", "Its mail is still sent."),
@@ -60,32 +61,45 @@ pub(super) async fn take(
     Ok(())
 }
 
-/// Sets whether the mail that an account submits or forwards from now on is held.
-///
-/// # Errors
-/// [`StoreError`].
-pub async fn hold_new_mail(client: &StoreClient, account: &Account, is_held: bool) -> Result<(), StoreError> {
-    let command = Command::Outbound(OutboundCommand::HoldSender(account.id, is_held));
-    client.execute(account.group, vec![command]).await?;
-    let command = Command::Outbound(OutboundCommand::HoldForwarding(account.id, account.address.clone(), is_held));
-    for shard in shards(client, account).await? {
-        if client.store().level(shard) >= Level::SEVENTH {
-            client.execute(shard, vec![command.clone()]).await?;
+/// Holds queued and new mail. Only the account's own shard must respond: another one would delay a block without limit.
+async fn hold(client: &StoreClient, account: &Account) -> Result<(), StoreError> {
+    let hold_in = |shard| async move {
+        hold_new_mail_in(client, shard, account, true).await?;
+        operate_in(client, shard, account, &Action::Hold).await
+    };
+    let shards = shards(client, account).await?;
+    for (shard, outcome) in shards.iter().zip(join_all(shards.iter().copied().map(hold_in)).await) {
+        match outcome {
+            Ok(_) => {}
+            Err(error) if *shard == account.group => return Err(error),
+            Err(error) => tracing::error!(
+                account = %account.address,
+                group = %shard,
+                %error,
+                "forwarded mail of a suspect not held in this group; check `securanet forward show`"
+            ),
         }
     }
     Ok(())
 }
 
+/// Sets whether the mail that an account submits or forwards from now on is held.
+///
+/// # Errors
+/// [`StoreError`] of any shard; the others are changed.
+pub async fn hold_new_mail(client: &StoreClient, account: &Account, is_held: bool) -> Result<(), StoreError> {
+    let each =
+        shards(client, account).await?.into_iter().map(|shard| hold_new_mail_in(client, shard, account, is_held));
+    join_all(each).await.into_iter().collect()
+}
+
 /// Applies an action to all queued mail of an account; returns the number of changed recipients.
 ///
 /// # Errors
-/// [`StoreError`].
+/// [`StoreError`] of any shard; the others are changed.
 pub async fn operate(client: &StoreClient, account: &Account, action: &Action) -> Result<usize, StoreError> {
-    let mut changed = 0;
-    for shard in shards(client, account).await? {
-        changed += operate_in(client, shard, account, action).await?;
-    }
-    Ok(changed)
+    let each = shards(client, account).await?.into_iter().map(|shard| operate_in(client, shard, account, action));
+    join_all(each).await.into_iter().sum()
 }
 
 /// Calls `each` with the unfinished messages that an account has submitted, newest first.
@@ -127,6 +141,22 @@ async fn shards(client: &StoreClient, account: &Account) -> Result<Vec<GroupId>,
     let DirectoryAnswer::Cluster(Some(cluster)) = answer else { return Err(unexpected(answer)) };
     let others = (1..=cluster.shards).map(GroupId::new).filter(|shard| *shard != account.group);
     Ok([account.group].into_iter().chain(others).collect())
+}
+
+async fn hold_new_mail_in(
+    client: &StoreClient,
+    shard: GroupId,
+    account: &Account,
+    is_held: bool,
+) -> Result<(), StoreError> {
+    let mut commands = Vec::new();
+    if shard == account.group {
+        commands.push(Command::Outbound(OutboundCommand::HoldSender(account.id, is_held)));
+    }
+    if client.store().level(shard) >= Level::SEVENTH {
+        commands.push(Command::Outbound(OutboundCommand::HoldForwarding(account.id, account.address.clone(), is_held)));
+    }
+    if commands.is_empty() { Ok(()) } else { client.execute(shard, commands).await.map(drop) }
 }
 
 async fn operate_in(
@@ -171,6 +201,26 @@ async fn visit_shard(
         before = next;
         if before.is_none() {
             return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_shards::Shards;
+
+    #[tokio::test(start_paused = true)]
+    async fn hold_needs_only_the_shard_of_the_account() {
+        let (shards, accounts) = Shards::with_directory(Level::SEVENTH, 1);
+        let (client, account) = (StoreClient::new(shards.clone()), &accounts[0]);
+        for shard in [1, 2].map(GroupId::new) {
+            shards.apply(shard, vec![Command::RaiseLevel(Level::SEVENTH)]);
+        }
+        for shard in [1, 2].map(GroupId::new) {
+            *shards.broken.lock() = Some(shard);
+            assert_eq!(hold(&client, account).await.is_ok(), shard != account.group, "without group {shard}");
+            assert!(hold_new_mail(&client, account, false).await.is_err(), "an operator must repeat a release");
         }
     }
 }

@@ -36,7 +36,7 @@ use crate::{client::StoreClient, metric};
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// After a sweep the task pauses four times as long as the sweep took, up to this, to leave capacity to others.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Expired passwords are removed from the cache at least this often.
+/// After this long without a change, expired passwords are removed from the cache and new logins are checked.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 
 /// Maximum number of sessions of one account on one gateway; a mailbox shared by 100 people has about 500. The limit
@@ -149,6 +149,13 @@ impl OpenSessions {
         opened.map(|(id, _)| *id).collect()
     }
 
+    /// Whether a login since the last sweep may have missed a change. A replica reports one when it catches up, but one
+    /// that is cut off serves the old state for some seconds and never reports.
+    fn has_unchecked_login(&self) -> bool {
+        let Progress { swept, next } = *self.progress.lock();
+        swept > 0 && !self.accounts_opened_before(next).is_empty()
+    }
+
     /// Whether the account has a session that depends on the app password policy.
     fn has_by_app_password(&self, id: AccountId) -> bool {
         self.by_account.lock().get(&id).into_iter().flatten().any(|entry| entry.state.proof == Proof::AppPassword)
@@ -241,7 +248,10 @@ pub(crate) async fn watch(
             () = tokio::time::sleep(EXPIRY_PERIOD) => {
                 let Some(credential_cache) = credential_cache.upgrade() else { return };
                 credential_cache.expire(Instant::now());
-                continue;
+                if !logins.has_unchecked_login() {
+                    continue;
+                }
+                false
             }
         };
         if ended {

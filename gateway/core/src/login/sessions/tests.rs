@@ -99,6 +99,22 @@ async fn login_that_is_registered_after_its_change_was_read_ends() {
     assert_eq!(gateway.ended(), [0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn login_from_a_stale_replica_ends_without_another_change() {
+    let gateway = Gateway::new(Level::SEVENTH, 1, Proof::Password);
+    let (client, cache) = (StoreClient::new(gateway.shards.clone()), Arc::<CredentialCache>::default());
+    let (changes, receiver) = watch::channel(0);
+    tokio::spawn(super::watch(client, receiver, gateway.logins.clone(), Arc::downgrade(&cache)));
+    gateway.change_password(0);
+    changes.send_replace(1);
+    gateway.sessions[0].ended().await;
+    let stale = gateway.logins.open(&gateway.accounts[0], Proof::Password, 1).unwrap();
+    tokio::time::timeout(2 * EXPIRY_PERIOD, stale.ended()).await.unwrap();
+    let queries = gateway.shards.queries.load(Relaxed);
+    tokio::time::sleep(10 * EXPIRY_PERIOD).await;
+    assert!(gateway.shards.queries.load(Relaxed) <= queries + 1, "an idle gateway sends no queries");
+}
+
 #[tokio::test]
 async fn login_is_not_ended_by_a_sweep_that_began_before_it() {
     let mut gateway = Gateway::new(Level::SEVENTH, 1, Proof::Password);

@@ -119,7 +119,7 @@ pub(crate) async fn update(
 }
 
 async fn put(api: &Api, source: Source, trusted_route: Option<String>) -> Result<Json<SourceView>, ApiError> {
-    if trusted_route.is_some() && !api.client.supports_sender_rules() {
+    if (trusted_route.is_some() || settings::maps_newer_field(&source.mapping)) && !api.client.supports_sender_rules() {
         return Err(StoreError::NeedsUpgrade { nodes: api.client.store().levels().outdated().to_vec() }.into());
     }
     change(api, SourceCommand::Put(Box::new(source.clone())).into()).await?;

@@ -167,6 +167,21 @@ fn server(text: &str) -> Result<Server, ApiError> {
     Ok(Server { host, port, start_tls, site: site.map(parsed).transpose()? })
 }
 
+/// Whether it names a field of level 7. A gateway of an older release would refuse all logins at such a source.
+pub(super) fn maps_newer_field(mapping: &Mapping) -> bool {
+    const FIELDS: [&str; 8] = [
+        "forward-address",
+        "hidden-members",
+        "moderated",
+        "primary-group",
+        "refused-groups",
+        "refused-senders",
+        "size-limit",
+        "unique-members",
+    ];
+    FIELDS.into_iter().any(|field| mapping.attributes.contains_key(field))
+}
+
 fn attribute(text: &str) -> Result<(String, String), ApiError> {
     let (field, name) =
         text.split_once('=').ok_or_else(|| ApiError::unprocessable(format!("{text:?} is not FIELD=ATTRIBUTE")))?;
@@ -196,6 +211,14 @@ fn second_name(text: &str) -> Result<(DomainName, DomainName), ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn field_that_older_gateways_refuse_is_recognised() {
+        for (text, expected) in [(" Moderated =", true), ("size-limit=maxSize", true), ("mail=moderated", false)] {
+            let mapping = Mapping { attributes: attribute(text).into_iter().collect(), ..Mapping::default() };
+            assert_eq!(maps_newer_field(&mapping), expected, "{text}");
+        }
+    }
 
     #[test]
     fn server_is_accepted_in_the_usual_spellings() {

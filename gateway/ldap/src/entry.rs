@@ -1,5 +1,10 @@
 //! Interprets the attributes of an entry. Each value is validated, and an invalid one counts as missing. Pure functions.
 
+use std::{
+    cmp::Ordering,
+    hash::{Hash, Hasher},
+};
+
 use securanet_gateway::{
     contacts::{self, Contact, Kind},
     model::{
@@ -32,8 +37,12 @@ pub(crate) const MARK_ATTRIBUTE: &str = "adminDescription";
 pub(crate) const MARK: &str = "Written by SecuraNET Mail, cluster";
 
 /// A DN in a form in which equal ones compare equal: lower case, without spaces after commas.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct Dn(String);
+#[derive(Clone, Debug)]
+pub(crate) struct Dn {
+    folded: String,
+    /// As the source wrote it, unless it is ASCII.
+    original: Option<Box<str>>,
+}
 
 impl Dn {
     pub(crate) fn new(text: &str) -> Self {
@@ -42,11 +51,42 @@ impl Dn {
             // The space after an escaped comma belongs to the name.
             dn.push_str(if dn.ends_with("\\,") { part } else { part.trim_start() });
         }
-        Self(dn.to_lowercase())
+        Self { folded: dn.to_lowercase(), original: (!text.is_ascii()).then(|| Box::from(text)) }
     }
 
     pub(crate) fn as_str(&self) -> &str {
-        &self.0
+        &self.folded
+    }
+
+    /// The form for requests. Servers have older case tables than ours, and do not find `İ` or `ẞ` in lower case.
+    pub(crate) fn for_server(&self) -> &str {
+        self.original.as_deref().unwrap_or(self.folded.as_str())
+    }
+}
+
+impl PartialEq for Dn {
+    fn eq(&self, other: &Self) -> bool {
+        self.folded == other.folded
+    }
+}
+
+impl Eq for Dn {}
+
+impl PartialOrd for Dn {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Dn {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.folded.cmp(&other.folded)
+    }
+}
+
+impl Hash for Dn {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.folded.hash(state);
     }
 }
 
@@ -297,6 +337,12 @@ pub(crate) mod tests {
         let mapping = Mapping { netbios: Some("CORP".to_owned()), ..Mapping::default() };
         let schema = Schema::new(SourceKind::ActiveDirectory, &mapping).unwrap();
         Entry::read(&raw(name, &format!("objectGUID: {name}|{lines}")), &schema).unwrap()
+    }
+
+    #[test]
+    fn dn_is_compared_without_case_and_sent_as_written() {
+        assert_eq!(Dn::new("CN=Öz, DC=x"), Dn::new("cn=öz,dc=x"));
+        assert_eq!(Dn::new("CN=İpek,DC=x").for_server(), "CN=İpek,DC=x");
     }
 
     #[test]

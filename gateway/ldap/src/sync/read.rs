@@ -68,10 +68,10 @@ impl Reading<'_> {
     pub(super) async fn by_dns(&mut self, domain: &str, dns: &[Dn]) -> Result<Vec<Entry>, LdapError> {
         let attributes = self.schema.all();
         let searches: Vec<Search> = if self.schema.kind == SourceKind::ActiveDirectory {
-            let any = |some: &[Dn]| some.iter().map(|dn| Filter::equal("distinguishedName", dn.as_str())).collect();
+            let any = |some: &[Dn]| some.iter().map(|dn| Filter::equal("distinguishedName", dn.for_server())).collect();
             dns.chunks(NAMES_PER_SEARCH).map(|some| Search::below(domain, Filter::Or(any(some)), &attributes)).collect()
         } else {
-            dns.iter().map(|dn| Search::entry(dn.as_str(), &attributes)).collect()
+            dns.iter().map(|dn| Search::entry(dn.for_server(), &attributes)).collect()
         };
         let mut found = Vec::new();
         for search in searches {

@@ -64,10 +64,8 @@ fn access<'s>(user: &RawEntry, schema: &'s Schema, now: UnixMillis) -> Result<Us
         }
     }
     for name in [END, schema.of(Field::Expires)] {
-        // Windows writes "never" as 0 or as the largest number.
-        for text in user.texts(name).filter(|text| !matches!(text.parse(), Ok(0 | -1 | i64::MAX))) {
-            is_disabled |= entry::time(text).ok_or(name)? <= now;
-        }
+        // An end that is not understood must not keep the sessions of a disabled user open.
+        is_disabled = is_disabled || entry::expiry(user, name)?.is_some_and(|end| end <= now);
     }
     Ok(if is_disabled { UserAccess::Disabled } else { UserAccess::Granted })
 }
@@ -205,6 +203,8 @@ mod tests {
             (ActiveDirectory, "userAccountControl: 512|accountExpires: 116444736020000000", Ok(Granted)),
             (ActiveDirectory, "userAccountControl: 512|accountExpires: 116444736010000000", Ok(Disabled)),
             (ActiveDirectory, "userAccountControl: 512|accountExpires: soon", Err("accountExpires")),
+            (ActiveDirectory, "userAccountControl: 514|accountExpires: soon", Ok(Disabled)),
+            (ActiveDirectory, "userAccountControl: 512|accountExpires: 1", Ok(Disabled)),
             (ActiveDirectory, "userAccountControl: on", Err(CONTROL)),
             (ActiveDirectory, "mail: ann@corp.example", Err(CONTROL)),
             (Ldap, "mail: ann@lib.example", Ok(Granted)),
@@ -213,6 +213,7 @@ mod tests {
             (Ldap, "pwdAccountLockedTime: 00000101000000Z", Ok(Disabled)),
             (Ldap, "nsAccountLock: True", Ok(Disabled)),
             (Ldap, "pwdEndTime: 19700101000001Z", Ok(Disabled)),
+            (Ldap, "pwdEndTime: 197001010000Z", Ok(Disabled)),
         ] {
             let schema = Schema::new(kind, &Mapping::default()).unwrap();
             assert_eq!(access(&raw("", lines), &schema, UnixMillis::new(1000)), expected, "{lines}");

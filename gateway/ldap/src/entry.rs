@@ -1,4 +1,4 @@
-//! Interprets the attributes of an entry. Each value is validated, and an invalid one counts as missing. Pure functions.
+//! Interprets the attributes of an entry. Each value is validated; runs report the invalid ones that matter. Pure.
 
 use std::{
     cmp::Ordering,
@@ -26,6 +26,7 @@ const ACCOUNT_DISABLED: i64 = 0x2;
 const SHARED_MAILBOX: i64 = 0x4 | 0x10 | 0x20 | 0x2_0000_0000 | 0x4_0000_0000 | 0x8_0000_0000;
 /// Milliseconds from 1601, where Windows counts from, to 1970.
 const WINDOWS_EPOCH_MILLIS: u64 = 11_644_473_600_000;
+const DAY_MILLIS: u64 = 24 * 3_600_000;
 /// As in the directory.
 const DISPLAY_NAME_BYTES_MAX: usize = 256;
 /// `msExchRecipientTypeDetails`: room and equipment mailboxes, local and remote.
@@ -117,8 +118,10 @@ pub(crate) struct Entry {
     pub(crate) is_disabled: bool,
     pub(crate) is_shared: bool,
     pub(crate) expires: Option<UnixMillis>,
+    pub(crate) has_invalid_expiry: bool,
     pub(crate) password_set: UnixMillis,
     pub(crate) quota_bytes: Option<u64>,
+    pub(crate) has_invalid_quota: bool,
     pub(crate) keeps_copy: bool,
     pub(crate) is_internal_only: bool,
     pub(crate) references: References,
@@ -171,6 +174,8 @@ impl Entry {
         let (addresses, invalid_addresses) = addresses(raw, schema);
         let legacy_names = texts(Field::Addresses).filter_map(|text| without_prefix(text, "x500:"));
         let quota_bytes = raw.get::<u64>(schema.of(Field::Quota)).map(|kib| kib.saturating_mul(1024));
+        let has_quota = raw.values(schema.of(Field::Quota)).next().is_some() && !is_true(Field::QuotaDefaults);
+        let expires = expiry(raw, schema.of(Field::Expires));
         let display_name = display_name(texts(Field::Name).chain(raw.texts("cn")).next().unwrap_or_default());
         Some(Self {
             id: id(raw, schema)?,
@@ -189,9 +194,11 @@ impl Entry {
             has_exchange_mailbox: raw.values(schema.of(Field::Mailbox)).any(|guid| guid.iter().any(|byte| *byte != 0)),
             is_disabled: number(Field::Control) & ACCOUNT_DISABLED != 0 || crate::access::is_locked(raw),
             is_shared: number(Field::RecipientType) & SHARED_MAILBOX != 0,
-            expires: texts(Field::Expires).find_map(time),
+            expires: expires.unwrap_or_default(),
+            has_invalid_expiry: expires.is_err(),
             password_set: password_set(raw, schema),
-            quota_bytes: quota_bytes.filter(|_| !is_true(Field::QuotaDefaults)),
+            quota_bytes: quota_bytes.filter(|_| has_quota),
+            has_invalid_quota: has_quota && quota_bytes.is_none(),
             keeps_copy: is_true(Field::KeepCopy),
             is_internal_only: is_true(Field::InternalOnly),
             references: References {
@@ -307,17 +314,44 @@ fn display_name(text: &str) -> String {
     name.trim().to_owned()
 }
 
-/// A time in 100 ns since 1601, or a generalized time in UTC (RFC 4517 3.3.13); `None` for "never".
+/// The end of an account by one attribute; `None`: never. The error is the attribute, whose value is not understood.
+pub(crate) fn expiry<'n>(raw: &RawEntry, name: &'n str) -> Result<Option<UnixMillis>, &'n str> {
+    let Some(value) = raw.values(name).next() else { return Ok(None) };
+    let text = std::str::from_utf8(value).map_err(|_| name)?;
+    match text.parse::<i64>() {
+        Ok(0 | -1 | i64::MAX) => Ok(None),
+        Ok(days @ 1..) if name.eq_ignore_ascii_case("shadowExpire") => {
+            Ok(Some(UnixMillis::new(days.unsigned_abs().saturating_mul(DAY_MILLIS))))
+        }
+        // Scripts end an account with a time before 1970.
+        Ok(1..) if name.eq_ignore_ascii_case("accountExpires") => Ok(Some(time(text).unwrap_or_default())),
+        Ok(_) | Err(_) => time(text).map(Some).ok_or(name),
+    }
+}
+
+/// A time in 100 ns since 1601, or a generalized time; `None` for "never".
 pub(crate) fn time(text: &str) -> Option<UnixMillis> {
     let millis = match text.parse::<i64>() {
         Ok(i64::MAX) => return None,
         Ok(ticks) => u64::try_from(ticks / 10_000).ok()?.checked_sub(WINDOWS_EPOCH_MILLIS)?,
-        Err(_) => {
-            let civil = jiff::civil::DateTime::strptime("%Y%m%d%H%M%S", text.get(..14)?).ok()?;
-            u64::try_from(jiff::tz::Offset::UTC.to_timestamp(civil).ok()?.as_millisecond()).ok()?
-        }
+        Err(_) => u64::try_from(generalized_time_millis(text)?).ok()?,
     };
     Some(UnixMillis::new(millis))
+}
+
+/// RFC 4517 3.3.13: minutes and seconds are optional, and the zone is `Z` or an offset. A fraction is ignored.
+fn generalized_time_millis(text: &str) -> Option<i64> {
+    let (local, zone) = text.split_at(text.find(['Z', '+', '-'])?);
+    let digits = local.split(['.', ',']).next().filter(|digits| matches!(digits.len(), 10 | 12 | 14))?;
+    let civil = jiff::civil::DateTime::strptime("%Y%m%d%H%M%S", format!("{digits:0<14}")).ok()?;
+    // With its sign: `-0530` is -5 hours and -30 minutes.
+    let offset: i64 = match zone {
+        "Z" => 0,
+        _ if matches!(zone.len(), 3 | 5) => format!("{zone:0<5}").parse().ok()?,
+        _ => return None,
+    };
+    let offset_millis = (offset / 100 * 60 + offset % 100) * 60_000;
+    Some(jiff::tz::Offset::UTC.to_timestamp(civil).ok()?.as_millisecond() - offset_millis)
 }
 
 #[cfg(test)]
@@ -375,6 +409,23 @@ pub(crate) mod tests {
     fn times_of_windows_and_ldap_are_read() {
         let second = Some(UnixMillis::new(1000));
         assert_eq!(["116444736010000000", "19700101000001Z", "19700101000001.5Z"].map(time), [second; 3]);
-        assert_eq!(["0", "-1", "", "1970"].map(time), [None; 4]);
+        assert_eq!(["0", "-1", "", "1970", "1970-01-02", "19700102Z"].map(time), [None; 6]);
+        let hour = Some(UnixMillis::new(3_600_000));
+        assert_eq!(["1970010101Z", "197001010100Z", "19700101030000+02", "196912311930-0530"].map(time), [hour; 4]);
+    }
+
+    #[test]
+    fn expiry_is_read_in_the_unit_of_its_attribute() {
+        for (name, value, expected) in [
+            ("accountExpires", "0", Ok(None)),
+            ("accountExpires", "1", Ok(Some(0))),
+            ("shadowExpire", "-1", Ok(None)),
+            ("shadowExpire", "2", Ok(Some(2 * DAY_MILLIS))),
+            ("end", "197001010001Z", Ok(Some(60_000))),
+            ("end", "1900000000", Err("end")),
+        ] {
+            let read = expiry(&raw("", &format!("{name}: {value}")), name);
+            assert_eq!(read, expected.map(|millis| millis.map(UnixMillis::new)), "{name}: {value}");
+        }
     }
 }

@@ -77,7 +77,21 @@ impl<'a> Of<'a> {
             self.conflicts.push(format!("its mail is not forwarded and stays in the mailbox: {reason}"));
             None
         });
-        Relations::User { quota_bytes: self.entry.quota_bytes, forwarding, delegates: self.delegates() }
+        if self.entry.has_invalid_expiry {
+            self.conflicts.push("its field expires is not a valid time, so it does not expire".to_owned());
+        }
+        Relations::User { quota_bytes: self.quota_bytes(), forwarding, delegates: self.delegates() }
+    }
+
+    fn quota_bytes(&mut self) -> Option<u64> {
+        if !self.entry.has_invalid_quota {
+            return self.entry.quota_bytes;
+        }
+        self.conflicts.push("its field quota is not a number of KiB, so its quota is unchanged".to_owned());
+        match &self.known.inputs.stored.get(&self.entry.id)?.relations {
+            Some(Relations::User { quota_bytes, .. }) => *quota_bytes,
+            Some(Relations::List { .. }) | None => None,
+        }
     }
 
     /// As in Exchange, `altRecipient` outranks `ForwardingSmtpAddress`.

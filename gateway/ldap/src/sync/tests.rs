@@ -193,6 +193,17 @@ async fn policies_decide_about_mail_and_accounts_of_users_who_left() {
 }
 
 #[tokio::test]
+async fn invalid_quota_and_expiry_are_conflicts() {
+    let mut company = Company::new(0).await;
+    company.user("ann", "mDBOverHardQuotaLimit: 2");
+    company.sync().await;
+    company.user("ann", "mDBOverHardQuotaLimit: 5 GB|accountExpires: soon");
+    let conflicts = company.sync().await.conflicts.concat();
+    assert!(conflicts.contains("field quota") && conflicts.contains("field expires"), "{conflicts}");
+    assert_eq!(account(&company, "ann").await.quota.bytes_max, Some(2048));
+}
+
+#[tokio::test]
 async fn quota_and_forwarding_follow_the_source() {
     let mut company = Company::new(0).await;
     for (lines, quota_bytes, recipients) in [

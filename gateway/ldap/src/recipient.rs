@@ -8,6 +8,10 @@ use crate::{
     schema::{Field, Schema},
 };
 
+/// Classes of LDAP entries that stand for programs and machines, and often fill a group that must have a member.
+const SERVICE_CLASSES: [&str; 5] =
+    ["simpleSecurityObject", "applicationProcess", "organizationalRole", "account", "device"];
+
 /// How an entry receives mail.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Recipient {
@@ -25,6 +29,8 @@ pub(crate) struct Recipient {
     pub(crate) primary_group: Option<u32>,
     /// Whether it is a user whose state could not be read; its other attributes may then be hidden too.
     pub(crate) is_unreadable: bool,
+    /// Whether its class shows that it stands for no other recipients.
+    pub(crate) is_service: bool,
 }
 
 impl Recipient {
@@ -47,6 +53,9 @@ impl Recipient {
             hides_members: is_set(Field::HiddenMembers),
             primary_group: raw.get(schema.of(Field::PrimaryGroup)),
             is_unreadable: entry::class(raw) == Class::User && !control.is_empty() && raw.get::<i64>(control).is_none(),
+            is_service: raw
+                .texts("objectClass")
+                .any(|class| SERVICE_CLASSES.iter().any(|one| one.eq_ignore_ascii_case(class))),
         }
     }
 }

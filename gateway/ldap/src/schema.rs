@@ -9,7 +9,8 @@ use crate::grammar::filter::{self, Filter};
 
 /// Users without an address are included, because a user whose mailbox is being moved has none.
 const AD_FILTER: &str = "(&(!(objectClass=computer))(|(objectClass=user)(mail=*)(proxyAddresses=*)))";
-const LDAP_FILTER: &str = "(|(objectClass=inetOrgPerson)(&(objectClass=groupOfNames)(mail=*)))";
+const LDAP_FILTER: &str =
+    "(|(objectClass=inetOrgPerson)(&(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames))(mail=*)))";
 
 macro_rules! fields {
     ($($field:ident: $name:literal, $ad:literal, $ldap:literal;)*) => {

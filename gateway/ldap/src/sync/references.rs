@@ -97,7 +97,8 @@ impl<'a> Known<'a> {
         let target = entry.target.as_ref().filter(|_| is_on_exchange || entry.class == Class::Contact);
         let Some(address) = target.or(entry.addresses.first()) else {
             // Another class may stand for a user of another forest.
-            let is_doubtful = entry.class == Class::Other || !entry.invalid_addresses.is_empty();
+            let is_doubtful =
+                entry.class == Class::Other && !entry.recipient.is_service || !entry.invalid_addresses.is_empty();
             return if is_doubtful {
                 Target::Unresolved(format!("{dn} has no valid address"))
             } else {

@@ -34,6 +34,16 @@ async fn members_without_an_account_get_the_mail() {
 }
 
 #[tokio::test]
+async fn service_account_among_the_members_defers_nothing() {
+    let mut company = Company::new(0).await;
+    company.put("manager", "objectClass: organizationalRole|objectClass: simpleSecurityObject");
+    company.move_out("manager");
+    company.group("team", "member: manager|member: boss");
+    company.sync().await;
+    assert_eq!(company.send("team", OUTSIDER, false).await, "boss");
+}
+
+#[tokio::test]
 async fn group_that_cannot_be_expanded_goes_to_exchange_or_is_deferred() {
     for (lines, reason) in [
         ("member: cn=far,dc=child", "cn=far,dc=child is in another domain"),

@@ -67,6 +67,13 @@ impl Inputs<'_> {
                 self.deactivate(stored, &mut plan);
             }
         }
+        if let Some(scope) = &self.mirror.scope
+            && !self.mirror.entries.values().any(|entry| entry.class == Class::User && scope.contains(entry))
+        {
+            let text = "--member-of chooses no user; check that it names a group, that the service account may read its \
+                        members, and that these are below the search base";
+            plan.conflicts.push(text.to_owned());
+        }
         let note = |(domain, addresses): (_, Vec<&Address>)| {
             format!(
                 "{domain} is not a local domain: {} addresses are skipped, such as {}",

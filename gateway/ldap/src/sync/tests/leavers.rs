@@ -26,6 +26,13 @@ fn each_kind_of_membership_counts() {
 }
 
 #[tokio::test]
+async fn group_that_chooses_no_user_is_a_conflict() {
+    let mut company = Company::new(0).await;
+    company.mirror.scope = Some(Members::of(Dn::new("ou=people"), Vec::new()));
+    assert!(company.sync().await.conflicts.concat().starts_with("--member-of chooses no user"));
+}
+
+#[tokio::test]
 async fn user_who_only_left_the_base_or_the_group_is_never_removed() {
     let mut company = Company::new(31 * DAY_MILLIS).await;
     ["moved", "ungrouped", "gone"].into_iter().for_each(|name| company.user(name, ""));

@@ -68,11 +68,13 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
         Source::Unlink { address } => {
             api.json(Method::DELETE, &link_path(&address), None).await?;
             say!("account {address} is no longer linked; give it a password with `securanet password set`");
+            say!("if its user is enabled, its app passwords stay valid, also if the user is disabled later");
         }
         Source::Routing { name } => print_routing(api, &name).await?,
         Source::Remove { name, .. } => {
             api.json(Method::DELETE, &path(&name), None).await?;
             say!("source {name} removed");
+            say!("app passwords of enabled users stay valid, also if the user is disabled in {name} later");
         }
     }
     Ok(())

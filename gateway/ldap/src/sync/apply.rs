@@ -235,7 +235,18 @@ impl Run<'_> {
                 if is_first && is_empty { String::new() } else { line },
             )
         };
-        self.write(wanted.into_iter().map(change).collect(), report).await.map(drop)
+        let refused = self.write(wanted.clone().into_iter().map(&change).collect(), report).await?;
+        // A forwarding that would form a loop must not hold back the quota and the delegates.
+        let mut rest = Vec::new();
+        for id in refused {
+            if let Some(Relations::User { quota_bytes, forwarding: Some(_), delegates }) = wanted.remove(&id) {
+                let relations = Relations::User { quota_bytes, forwarding: None, delegates };
+                if stored.get(&id).and_then(|stored| stored.relations.as_ref()) != Some(&relations) {
+                    rest.push(change((id, relations)));
+                }
+            }
+        }
+        self.write(rest, report).await.map(drop)
     }
 
     /// Creates the mailboxes of new accounts, and sets the quotas in their shards.

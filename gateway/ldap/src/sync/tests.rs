@@ -204,6 +204,17 @@ async fn invalid_quota_and_expiry_are_conflicts() {
 }
 
 #[tokio::test]
+async fn forwarding_loop_is_a_conflict_and_keeps_the_quotas() {
+    let mut company = Company::new(0).await;
+    company.user("ann", "altRecipient: bob|mDBOverHardQuotaLimit: 2");
+    company.user("bob", "altRecipient: ann|mDBOverHardQuotaLimit: 2");
+    assert!(company.run(Some(GATEWAY), false).await.conflicts.concat().contains("would form a loop"));
+    for name in ["ann", "bob"] {
+        assert_eq!(account(&company, name).await.quota.bytes_max, Some(2048), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn quota_and_forwarding_follow_the_source() {
     let mut company = Company::new(0).await;
     for (lines, quota_bytes, recipients) in [

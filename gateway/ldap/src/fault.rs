@@ -29,9 +29,10 @@ pub(crate) fn of(source: &Source, server: &Server, step: Step, error: &LdapError
         ),
         LdapError::Refused(outcome) if [Outcome::NO_SUCH_OBJECT, REFERRAL, INVALID_DN].contains(&outcome.code) => {
             format!(
-                "the search base {:?}{} does not exist or the service account may not read it; correct it with --base",
+                "the search base {:?}{} does not exist or the service account may not read it; correct it with --base{}",
                 source.mapping.base,
                 source.mapping.member_of.as_ref().map(|group| format!(" or the group {group:?}")).unwrap_or_default(),
+                if source.mapping.member_of.is_some() { " or --member-of" } else { "" },
             )
         }
         LdapError::Refused(_) => "check the permissions of the service account and the server's log".to_owned(),

@@ -20,6 +20,7 @@ use super::{
     hosts::Left,
     job::{self, DeliveryJob, Verdict},
     network::SmtpSession,
+    unwanted,
 };
 use crate::client::{self, Envelope, Sent};
 
@@ -112,7 +113,9 @@ impl Connection {
             shutdown: self.core.shutdown.clone(),
             passed: passed.clone(),
         };
-        let recipients: Vec<&OutboundRecipient> = envelope.iter().map(|&at| &job.recipients[at].recipient).collect();
+        let passed_on = |&at: &usize| unwanted::for_next_server(&job.recipients[at].recipient, &job.head.fields);
+        let passed_on: Vec<_> = envelope.iter().map(passed_on).collect();
+        let recipients: Vec<&OutboundRecipient> = passed_on.iter().map(|recipient| &**recipient).collect();
         let view = &job.head.view;
         let message = Envelope {
             sender: &view.sender,

@@ -10,6 +10,7 @@ mod restart;
 mod store;
 mod timers;
 mod tls_optional;
+mod unwanted;
 mod waiting;
 
 use std::{sync::Arc, time::Duration};

@@ -1,7 +1,10 @@
 //! Queued mail that the checks found forged or spam. It causes no DSN, because its sender's address probably belongs to
 //! a third party. If it cannot be forwarded and has no local copy, it goes into quarantine, so that it is not lost.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    borrow::Cow,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use securanet_gateway::{
     inspection::one_line,
@@ -9,7 +12,7 @@ use securanet_gateway::{
     model::{
         StoreError, TenantId,
         directory::{DirectoryQuery, Resolution},
-        outbound::{Acceptance, ItemView, Origin, Outbound, RecipientId, RecipientView},
+        outbound::{Acceptance, ItemView, Notify, Origin, Outbound, OutboundRecipient, RecipientId, RecipientView},
         screening::{Action, Copies, Decision, GROUP, Quarantined, Record, ScreeningCommand, ScreeningReply},
     },
     store::Content,
@@ -40,8 +43,7 @@ impl<'a> Unwanted<'a> {
             return Ok(None);
         }
         let fields = queue.fields(view.item).await?;
-        let is_marked = fields.split_inclusive('\n').any(|line| line == SPAM_FIELD);
-        Ok(is_marked.then_some(Self { core, queue, view, fields }))
+        Ok(is_marked(&fields).then_some(Self { core, queue, view, fields }))
     }
 
     /// Keeps the message for the failed recipients at these positions. Doing it again has no effect.
@@ -139,6 +141,19 @@ impl<'a> Unwanted<'a> {
         let [author, subject] = [&b"from"[..], b"subject"].map(|name| one_line(&value(header, name)));
         Quarantined { id, record, author, subject, size_bytes: view.size_bytes }
     }
+}
+
+/// Whether the results of a message's checks mark it as spam.
+fn is_marked(fields: &str) -> bool {
+    fields.split_inclusive('\n').any(|line| line == SPAM_FIELD)
+}
+
+/// A recipient as the next server gets it. That server may fail to deliver spam after its 250, and must send no DSN either.
+pub(super) fn for_next_server<'r>(recipient: &'r OutboundRecipient, fields: &str) -> Cow<'r, OutboundRecipient> {
+    if is_marked(fields) {
+        return Cow::Owned(OutboundRecipient { notify: Notify::Never, ..recipient.clone() });
+    }
+    Cow::Borrowed(recipient)
 }
 
 /// The decoded value of the first field with this name; empty if there is none.

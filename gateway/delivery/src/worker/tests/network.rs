@@ -11,7 +11,10 @@ use std::{
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    model::{RecipientAddress, ReversePath, outbound::Outcome},
+    model::{
+        RecipientAddress, ReversePath,
+        outbound::{Notify, Outcome},
+    },
     store::BoxFuture,
 };
 use tokio::time::sleep;
@@ -92,6 +95,8 @@ struct Seen {
     taken_by: Mutex<Vec<String>>,
     /// For each accepted message: whether SMTPUTF8 was given, and the content.
     content: Mutex<Vec<(bool, String)>>,
+    /// NOTIFY of each recipient that was offered.
+    notify: Mutex<Vec<Notify>>,
     opened: AtomicUsize,
     probed: AtomicUsize,
     interrupted: AtomicUsize,
@@ -120,6 +125,11 @@ impl FakeNetwork {
     /// For each accepted message: whether SMTPUTF8 was given, and the content.
     pub(super) fn content(&self) -> Vec<(bool, String)> {
         self.seen.content.lock().clone()
+    }
+
+    /// NOTIFY of each recipient that was offered.
+    pub(super) fn notify(&self) -> Vec<Notify> {
+        self.seen.notify.lock().clone()
     }
 
     /// Number of connection attempts.
@@ -319,6 +329,7 @@ impl SmtpSession for Remote {
             let count = envelope.recipients.len();
             let all = |verdict: Verdict| Sent { verdicts: vec![verdict; count], stale: false };
             self.used += 1;
+            self.seen.notify.lock().extend(envelope.recipients.iter().map(|recipient| recipient.notify));
             if self.act == Behavior::AcceptThenClose && self.used > 1 {
                 self.lost.store(true, Ordering::SeqCst);
                 let lost = outcome(Outcome::TemporaryConnection, (4, 4, 2), "connection closed");

@@ -18,13 +18,15 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Core, bounce, queue::Queue};
+use super::{Core, bounce, queue::Queue, unwanted};
 use crate::metric;
 
 /// Pause after a failed timer.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Pause before the same timer runs again.
 const REST: Duration = Duration::from_secs(1);
+/// The same for spam that the quarantine cannot take. That may last for days, and each attempt copies the message.
+const FULL_QUARANTINE_REST: Duration = Duration::from_secs(300);
 /// Timers in one query; the queue's own limit.
 const ROWS_MAX: usize = 1000;
 
@@ -64,7 +66,7 @@ pub(crate) struct Timers {
     core: Arc<Core>,
     queue: Queue,
     under_way: Vec<Timer>,
-    /// Timers that have run recently, oldest first.
+    /// Timers that have run recently, each with the end of its pause.
     resting: Vec<(Instant, Timer)>,
     /// An expired lease was taken over since the last check.
     took_over: bool,
@@ -75,6 +77,8 @@ pub(crate) struct Timers {
 struct Fired {
     timer: Timer,
     is_done: bool,
+    /// The pause before it runs again, in which it does not count against the limit of its kind.
+    rest: Duration,
 }
 
 impl Timers {
@@ -96,7 +100,7 @@ impl Timers {
         while let Some(ended) = self.tasks.try_join_next() {
             self.end(ended);
         }
-        self.resting.retain(|(fired, _)| fired.elapsed() < REST);
+        self.resting.retain(|(until, _)| Instant::now() < *until);
         // Running and pausing timers may still be due, so the query asks for enough additional ones of each kind.
         let known: usize =
             TimerKind::ALL.into_iter().map(TimerKind::at_once_max).sum::<usize>() * 4 + self.resting.len() * 2;
@@ -110,11 +114,16 @@ impl Timers {
             let (core, queue) = (self.core.clone(), self.queue.clone());
             self.tasks.spawn(async move {
                 let fired = fire(&core, &queue, &timer).await;
+                let mut rest = REST;
                 if let Err(error) = &fired {
                     tracing::warn!(group = %queue.group(), ?timer, %error, "outbound queue timer failed, retrying");
-                    sleep(PAUSE).await;
+                    if *error == unwanted::quarantine_full() {
+                        rest = FULL_QUARANTINE_REST;
+                    } else {
+                        sleep(PAUSE).await;
+                    }
                 }
-                Fired { timer, is_done: fired.is_ok() }
+                Fired { timer, is_done: fired.is_ok(), rest }
             });
         }
         Ok(())
@@ -135,10 +144,10 @@ impl Timers {
 
     fn end(&mut self, ended: Result<Fired, tokio::task::JoinError>) {
         match ended {
-            Ok(Fired { timer, is_done }) => {
+            Ok(Fired { timer, is_done, rest }) => {
                 self.took_over |= is_done && matches!(timer, Timer::Lease { .. });
                 self.under_way.retain(|under_way| *under_way != timer);
-                self.resting.push((Instant::now(), timer));
+                self.resting.push((Instant::now() + rest, timer));
             }
             Err(error) => {
                 metric::task_panicked("timer");

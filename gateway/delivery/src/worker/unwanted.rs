@@ -78,7 +78,7 @@ impl<'a> Unwanted<'a> {
                 tracing::info!(%group, mail, id = format!("{id:016x}"), "spam not forwarded, quarantined; no DSN sent");
                 Ok(())
             }
-            ScreeningReply::Full => Err(StoreError::Unavailable("the quarantine is full".to_owned())),
+            ScreeningReply::Full => Err(quarantine_full()),
             other => Err(StoreError::Internal(format!("unexpected reply from the quarantine: {other:?}"))),
         }
     }
@@ -141,6 +141,11 @@ impl<'a> Unwanted<'a> {
         let [author, subject] = [&b"from"[..], b"subject"].map(|name| one_line(&value(header, name)));
         Quarantined { id, record, author, subject, size_bytes: view.size_bytes }
     }
+}
+
+/// The error of [`Unwanted::keep`] while the quarantine is full.
+pub(super) fn quarantine_full() -> StoreError {
+    StoreError::Unavailable("the quarantine is full; see `securanet quarantine list`".to_owned())
 }
 
 /// Whether the results of a message's checks mark it as spam.

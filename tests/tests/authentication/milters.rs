@@ -99,6 +99,7 @@ fn spamass_milter_replaces_the_body_of_spam_once() {
         ensure!(stored.contains("Content-Type: message/rfc822") && stored.contains(&gtube('X')), "{stored}");
         let status = Dialogue::imap(server.address("imap"), "ann")?.imap_ok("STATUS Junk (MESSAGES)")?.concat();
         ensure!(status.contains("(MESSAGES 1)"), "{status}");
+        expect(server, PERMITTED, &format!("X-Spam-Flag: YES\r\n{}", text(&gtube('X'))), "Junk");
         Ok(())
     });
 }

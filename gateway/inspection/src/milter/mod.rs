@@ -267,10 +267,7 @@ impl Milter {
     /// Notes a field that marks the message as spam.
     fn note_mark(&mut self, change: &HeaderChange) {
         let (HeaderChange::Insert(_, field) | HeaderChange::Replace(.., field)) = change;
-        let Some(colon) = memchr::memchr(b':', field) else { return };
-        let is_mark = [&b"X-Spam"[..], b"X-Spam-Flag"].iter().any(|name| field[..colon].eq_ignore_ascii_case(name))
-            && field[colon + 1..].trim_ascii().eq_ignore_ascii_case(b"yes");
-        if is_mark && !self.findings.iter().any(|finding| finding.is_abuse) {
+        if is_spam_mark(field) && !self.findings.iter().any(|finding| finding.is_abuse) {
             let finding = Finding::new(&self.name, "marked as spam", Rule::Score(MARKED_SCORE));
             self.findings.push(Finding { is_abuse: true, ..finding });
         }
@@ -300,6 +297,15 @@ impl Step {
     }
 }
 
+/// `X-Spam-Status` counts too, because spamass-milter does not write an `X-Spam-Flag` that the message has already.
+fn is_spam_mark(field: &[u8]) -> bool {
+    let Some(colon) = memchr::memchr(b':', field) else { return false };
+    let names = [&b"X-Spam"[..], b"X-Spam-Flag", b"X-Spam-Status"];
+    let mut words = field[colon + 1..].trim_ascii().split(|byte| *byte == b',' || byte.is_ascii_whitespace());
+    names.iter().any(|name| field[..colon].eq_ignore_ascii_case(name))
+        && words.next().is_some_and(|word| word.eq_ignore_ascii_case(b"yes"))
+}
+
 fn packet(code: u8, data: &[u8]) -> Vec<u8> {
     [&u32::try_from(data.len() + 1).unwrap_or(u32::MAX).to_be_bytes()[..], &[code], data].concat()
 }
@@ -316,4 +322,19 @@ fn field_data(name: &[u8], value: &[u8], has_leading_space: bool) -> Vec<u8> {
         .iter()
         .flat_map(|text| text.iter().copied().filter(|byte| !matches!(byte, 0 | b'\r')).chain([0]))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_first_word_yes_marks_spam() {
+        for field in ["X-Spam: Yes\r\n", "x-spam-flag:YES\r\n", "X-Spam-Status: Yes, score=9.0\r\n\ttests=A\r\n"] {
+            assert!(is_spam_mark(field.as_bytes()), "{field}");
+        }
+        for field in ["", "X-Spam-Flag: NO\r\n", "X-Spam-Status: No, tests=BAYES_00 yes\r\n", "X-Other: Yes\r\n"] {
+            assert!(!is_spam_mark(field.as_bytes()), "{field}");
+        }
+    }
 }

@@ -63,7 +63,8 @@ fn clamd_that_decodes_no_mail_fails_its_test() {
 }
 
 /// Mail with the subject `Minutes` gets points by its recipient; each sender has one kind of rule.
-const RULES: [(&str, &str); 5] = [
+const RULES: [(&str, &str); 6] = [
+    ("own/override.d/options.inc", "max_message = 200000;"),
     (
         "own/override.d/multimap.conf",
         r#"enabled = true;
@@ -140,6 +141,11 @@ fn rspamd_rules_decide_and_postmaster_gets_spam_in_junk() {
         for sent in [text(ORDINARY), text(&gtube('X'))] {
             ensure!(send(server, PERMITTED, &["postmaster"], &sent)?.starts_with("250"));
             ensure!(copy(server, "bob", &sent)?.0 == "Junk");
+        }
+        for _ in 0..5 {
+            let large = text(&"Text\r\n".repeat(50_000));
+            ensure!(send(server, PERMITTED, &["bob"], &large)?.starts_with("250"));
+            ensure!(copy(server, "bob", &large)?.1.contains("max_message"), "{}", server.log());
         }
         policy(server, "filter.spam_reject_score 0")?;
         wait("the policy applies", || Ok(outcome_of(server, "s@strict.example")? == "Junk"))?;

@@ -25,6 +25,8 @@ use crate::filter::{
 const GTUBE: &str = concat!("XJS*C4JDBQADN1.NSBN3*2IDNEN*", "GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X");
 /// Recipients in a request; rspamd limits the size of its head.
 const RECIPIENTS_MAX: usize = 100;
+/// A failure for a smaller message is not taken for `max_message`.
+const LIMITED_BYTES_MIN: usize = 64 * 1024;
 
 /// One request. Dropping it closes the connection.
 struct Post {
@@ -101,6 +103,7 @@ pub(crate) struct Rspamd {
     address: String,
     /// The queue ID; `None` in a test.
     mail: Option<String>,
+    sent_bytes: usize,
 }
 
 impl Rspamd {
@@ -128,16 +131,16 @@ impl Rspamd {
         fields.extend(recipients.into_iter().take(RECIPIENTS_MAX));
         fields.extend(mail.as_deref().map(|id| ("Queue-Id", id)));
         let post = Post::begin(link, "/checkv2", &fields).await?;
-        Ok(Self { post, name: name.to_owned(), address: address.to_owned(), mail })
+        Ok(Self { post, name: name.to_owned(), address: address.to_owned(), mail, sent_bytes: 0 })
     }
 
     /// Returns the outcome after the last bytes.
     pub(crate) async fn write(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Outcome>, Failure> {
-        self.post.write(Bytes::copy_from_slice(bytes)).await?;
-        if !is_last {
-            return Ok(None);
-        }
-        let scan = self.post.scan().await?;
+        let scan = match self.pass_on(bytes, is_last).await {
+            Ok(Some(scan)) => scan,
+            Ok(None) => return Ok(None),
+            Err(failure) => return Err(self.cause_of(failure).await),
+        };
         let usual = if scan.is_unusual() { self.usual_action(scan.score).await } else { None };
         let finding = scan.finding(&self.name, usual)?;
         if let Some(mail) = &self.mail {
@@ -156,22 +159,40 @@ impl Rspamd {
         Ok(Some(Outcome { findings: vec![finding], ..Outcome::default() }))
     }
 
-    /// The action that rspamd's thresholds give for a score. It scans an empty message with one symbol of that score,
-    /// because version 3.4 does not send its thresholds.
+    async fn pass_on(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Scan>, Failure> {
+        self.sent_bytes += bytes.len();
+        self.post.write(Bytes::copy_from_slice(bytes)).await?;
+        if is_last { self.post.scan().await.map(Some) } else { Ok(None) }
+    }
+
+    /// Above `max_message`, rspamd closes the connection without a reply. Only another scan tells that from an outage.
+    async fn cause_of(&self, failure: Failure) -> Failure {
+        let may_be_limit = matches!(failure, Failure::Filter(_)) && self.sent_bytes >= LIMITED_BYTES_MIN;
+        if may_be_limit && self.scan_with_score(0.0).await.is_ok() {
+            return Failure::Limit(format!("rspamd refuses this message, see its max_message ({failure})"));
+        }
+        failure
+    }
+
+    /// The action that rspamd's thresholds give for a score; version 3.4 does not send its thresholds.
     async fn usual_action(&self, score: f64) -> Option<Action> {
-        let settings =
-            format!(r#"{{"symbols_enabled":["GIVEN_SCORE"],"symbols":["GIVEN_SCORE"],"GIVEN_SCORE":{score:?}}}"#);
-        let scanning = async {
-            let fields = [("Settings", settings.as_str()), ("Flags", "no_log,no_stat")];
-            let mut post = Post::begin(connect(&self.address).await?, "/checkv2", &fields).await?;
-            post.write(Bytes::from_static(b"Subject: Thresholds\r\n\r\n")).await?;
-            let scan = post.scan().await?;
+        let requested = self.scan_with_score(score).await.and_then(|scan| {
             let is_given = (scan.score - score).abs() < 0.01;
             is_given.then(|| scan.requested()).ok_or_else(|| Failure::invalid("another score than the given one"))
-        };
+        });
         let report =
             |error: &Failure| tracing::warn!(filter = self.name, %error, "thresholds unknown, its action holds");
-        scanning.await.inspect_err(report).ok()
+        requested.inspect_err(report).ok()
+    }
+
+    /// Scans an empty message with one symbol of this score.
+    async fn scan_with_score(&self, score: f64) -> Result<Scan, Failure> {
+        let settings =
+            format!(r#"{{"symbols_enabled":["GIVEN_SCORE"],"symbols":["GIVEN_SCORE"],"GIVEN_SCORE":{score:?}}}"#);
+        let fields = [("Settings", settings.as_str()), ("Flags", "no_log,no_stat")];
+        let mut post = Post::begin(connect(&self.address).await?, "/checkv2", &fields).await?;
+        post.write(Bytes::from_static(b"Subject: Thresholds\r\n\r\n")).await?;
+        post.scan().await
     }
 }
 
@@ -185,7 +206,7 @@ pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<(), Failur
             "From: test@filter.invalid\r\nTo: test@filter.invalid\r\nDate: {date}\r\n\
              Message-ID: <test@filter.invalid>\r\nSubject: Test of the filter\r\n\r\n{text}\r\n"
         );
-        let mut rspamd = Rspamd { post, name: String::new(), address: address.to_owned(), mail: None };
+        let mut rspamd = Rspamd { post, name: String::new(), address: address.to_owned(), mail: None, sent_bytes: 0 };
         rspamd.write(message.as_bytes(), true).await
     };
     let is_found = |one: &Finding| one.is_abuse || matches!(one.rule, Rule::Fixed(Action::Quarantine, _));

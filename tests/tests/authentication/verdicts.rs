@@ -142,6 +142,12 @@ fn rspamd_rules_decide_and_postmaster_gets_spam_in_junk() {
             ensure!(send(server, PERMITTED, &["postmaster"], &sent)?.starts_with("250"));
             ensure!(copy(server, "bob", &sent)?.0 == "Junk");
         }
+        let (mut smtp, report) = (Dialogue::smtp(server.address("smtp"), "EHLO")?, text(ORDINARY));
+        for (command, reply) in [("MAIL FROM:<>", "250"), ("RCPT TO:<Postmaster>", "250"), ("DATA", "354")] {
+            smtp.expect(command, reply)?;
+        }
+        ensure!(smtp.send_data(report.as_bytes())?.starts_with("250"));
+        ensure!(!server.log().contains("BROKEN_HEADERS"), "{}", server.log());
         for _ in 0..5 {
             let large = text(&"Text\r\n".repeat(50_000));
             ensure!(send(server, PERMITTED, &["bob"], &large)?.starts_with("250"));

@@ -79,6 +79,11 @@ impl Client {
         self.name.get_or_init(look_up).await.as_ref().ok()?.as_deref()
     }
 
+    /// Whether it stands for a client that the relay's field does not name.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.address == IpAddr::V4(UNKNOWN_ADDRESS) && self.port == 0
+    }
+
     /// Whether it has no name only because DNS has failed.
     pub(crate) fn has_lookup_failed(&self) -> bool {
         matches!(self.name.get(), Some(Err(_)))

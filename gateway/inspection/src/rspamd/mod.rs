@@ -104,6 +104,7 @@ pub(crate) struct Rspamd {
     /// The queue ID; `None` in a test.
     mail: Option<String>,
     sent_bytes: usize,
+    is_client_unknown: bool,
 }
 
 impl Rspamd {
@@ -120,10 +121,15 @@ impl Rspamd {
         fields.extend(transaction.client_name().await.map(|name| ("Hostname", name)));
         fields.extend(client.user.as_ref().map(|user| ("User", user.as_str())));
         fields.extend(client.tls.as_ref().map(|(version, _)| ("TLS-Version", version.as_str())));
+        // rspamd cannot parse `Postmaster` without a domain, and adds 8 points for a broken header.
+        let postmaster = format!("postmaster@{}", transaction.hostname);
         let (mut mail, mut recipients) = (None, Vec::new());
         for stage in &transaction.stages {
             match stage {
                 Stage::Mail => {}
+                Stage::Recipient(address, _) if !address.contains('@') => {
+                    recipients.push(("Rcpt", postmaster.as_str()))
+                }
                 Stage::Recipient(address, _) => recipients.push(("Rcpt", address.as_str())),
                 Stage::Data(id) => mail = Some(id.clone()),
             }
@@ -131,13 +137,20 @@ impl Rspamd {
         fields.extend(recipients.into_iter().take(RECIPIENTS_MAX));
         fields.extend(mail.as_deref().map(|id| ("Queue-Id", id)));
         let post = Post::begin(link, "/checkv2", &fields).await?;
-        Ok(Self { post, name: name.to_owned(), address: address.to_owned(), mail, sent_bytes: 0 })
+        Ok(Self {
+            post,
+            name: name.to_owned(),
+            address: address.to_owned(),
+            mail,
+            sent_bytes: 0,
+            is_client_unknown: client.is_unknown(),
+        })
     }
 
     /// Returns the outcome after the last bytes.
     pub(crate) async fn write(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Outcome>, Failure> {
         let scan = match self.pass_on(bytes, is_last).await {
-            Ok(Some(scan)) => scan,
+            Ok(Some(scan)) => scan.with_unknown_client(self.is_client_unknown),
             Ok(None) => return Ok(None),
             Err(failure) => return Err(self.cause_of(failure).await),
         };
@@ -206,7 +219,14 @@ pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<(), Failur
             "From: test@filter.invalid\r\nTo: test@filter.invalid\r\nDate: {date}\r\n\
              Message-ID: <test@filter.invalid>\r\nSubject: Test of the filter\r\n\r\n{text}\r\n"
         );
-        let mut rspamd = Rspamd { post, name: String::new(), address: address.to_owned(), mail: None, sent_bytes: 0 };
+        let mut rspamd = Rspamd {
+            post,
+            name: String::new(),
+            address: address.to_owned(),
+            mail: None,
+            sent_bytes: 0,
+            is_client_unknown: false,
+        };
         rspamd.write(message.as_bytes(), true).await
     };
     let is_found = |one: &Finding| one.is_abuse || matches!(one.rule, Rule::Fixed(Action::Quarantine, _));

@@ -48,6 +48,8 @@ const AUTHENTICATION_SYMBOLS: [&str; 27] = [
     "R_SPF_PLUSALL",
     "R_SPF_SOFTFAIL",
 ];
+/// The starts of symbols about the client's address, name and HELO. They would give a stand-in for the client 10 points.
+const CLIENT_PREFIXES: [&str; 4] = ["HFILTER_HELO_", "HFILTER_HOSTNAME_", "RDNS_", "VIOLATED_DIRECT_SPF"];
 const FORCING_PREFIX: &str = "FORCE_ACTION_";
 
 /// The reply to `/checkv2`.
@@ -69,6 +71,8 @@ pub(crate) struct Scan {
     milter: MilterActions,
     /// The duration of the scan in seconds.
     time_real: Option<f64>,
+    #[serde(skip)]
+    is_client_unknown: bool,
 }
 
 #[derive(Deserialize)]
@@ -93,6 +97,11 @@ struct MilterActions {
 impl Scan {
     pub(crate) fn parse(body: &[u8]) -> Result<Self, Failure> {
         serde_json::from_slice(body).map_err(|error| Failure::invalid(&one_line(&error.to_string())))
+    }
+
+    /// `is_unknown`: rspamd got a stand-in for the client.
+    pub(super) fn with_unknown_client(self, is_unknown: bool) -> Self {
+        Self { is_client_unknown: is_unknown, ..self }
     }
 
     /// Ours for its action. Any name that an administrator has defined holds the message.
@@ -143,9 +152,8 @@ impl Scan {
 
     /// The symbols with points, the largest first. A rule may depend on those without points too.
     pub(super) fn deciding_symbols(&self, is_by_rule: bool) -> String {
-        let counts = |(name, symbol): &(&String, &Symbol)| {
-            (is_by_rule || symbol.score != 0.0) && !AUTHENTICATION_SYMBOLS.contains(&name.as_str())
-        };
+        let counts =
+            |(name, symbol): &(&String, &Symbol)| (is_by_rule || symbol.score != 0.0) && !self.is_subtracted(name);
         let weight = |(name, symbol): &(&String, &Symbol)| match name.starts_with(FORCING_PREFIX) {
             true => f64::INFINITY,
             false => symbol.score.abs(),
@@ -156,10 +164,15 @@ impl Scan {
         texts.collect::<Vec<_>>().join(" ")
     }
 
-    /// The score without its results of SPF, DKIM, DMARC and ARC.
+    /// The score without its results of SPF, DKIM, DMARC and ARC, and those about an unknown client.
     fn own_score(&self) -> f64 {
-        let counted_twice = AUTHENTICATION_SYMBOLS.iter().filter_map(|name| self.symbols.get(*name));
-        counted_twice.fold(self.score, |score, symbol| score - symbol.score)
+        let subtracted = self.symbols.iter().filter(|(name, _)| self.is_subtracted(name));
+        subtracted.fold(self.score, |score, (_, symbol)| score - symbol.score)
+    }
+
+    fn is_subtracted(&self, symbol: &str) -> bool {
+        AUTHENTICATION_SYMBOLS.contains(&symbol)
+            || self.is_client_unknown && CLIENT_PREFIXES.iter().any(|prefix| symbol.starts_with(prefix))
     }
 
     fn has_mark_of_rule(&self) -> bool {
@@ -242,5 +255,14 @@ mod tests {
         let symbols = r#""symbols":{"A":{"score":1},"B":{"score":0},"R_SPF_FAIL":{"score":3},"Z":{"score":-2}}"#;
         let finding = scan("no action", "2", symbols).unwrap().finding("r", None).unwrap();
         assert_eq!((finding.result.as_str(), finding.rule), ("score -1.0 (Z=-2.0 A=1.0)", Rule::Score(-100)));
+    }
+
+    #[test]
+    fn stand_in_for_an_unknown_client_gets_no_points() {
+        let symbols = r#""symbols":{"A":{"score":1},"HFILTER_HELO_5":{"score":3},"VIOLATED_DIRECT_SPF":{"score":3.5}}"#;
+        for (is_unknown, expected) in [(false, 750), (true, 100)] {
+            let scan = scan("add header", "7.5", symbols).unwrap().with_unknown_client(is_unknown);
+            assert_eq!(scan.finding("r", None).unwrap().rule, Rule::Score(expected));
+        }
     }
 }

@@ -59,12 +59,12 @@ fn may_be_from(field: &Field<'_>) -> bool {
 fn only_domain(value: &[u8]) -> Option<DomainName> {
     let (mut only, mut count) = (None, 0);
     for address in addresses(value) {
-        let mailbox = address.mailbox.unwrap_or_default();
+        let has_sign = |text: &Vec<u8>| encoded_word::decode(text).contains('@');
         match address.host.as_deref() {
             // The beginning or the end of a group.
             None => {}
             // The first half of `Doe, John <j@a.example>`, unless it looks like an address.
-            Some([]) if !encoded_word::decode(&mailbox).contains('@') => {}
+            Some([]) if !address.mailbox.iter().chain(&address.name).any(has_sign) => {}
             Some(host) => {
                 let domain = DomainName::parse(str::from_utf8(host).ok()?).ok()?;
                 if *only.get_or_insert_with(|| domain.clone()) != domain {
@@ -99,8 +99,12 @@ fn has_joined_addresses(value: &[u8]) -> bool {
         cursor.advance();
         match byte {
             b'@' => signs += 1,
-            b',' | b';' | b':' if signs > 1 => return true,
-            b',' | b';' | b':' | b'<' => signs = 0,
+            b',' | b';' if signs > 1 => return true,
+            b',' | b';' | b'<' => {
+                signs = 0;
+                // The first character of a route.
+                cursor.eat(b'@');
+            }
             _ => {}
         }
     }
@@ -185,6 +189,8 @@ mod tests {
             "Bank <desk@bank . example",
             "Doe, John <desk@(other.example)bank.example>",
             "<@other.example:desk@bank.example>",
+            "<@one.example,@other.example:desk@bank.example>",
+            "a@other.example: News <desk@bank.example>",
             "<desk@bank.example> <desk@bank.example>",
             "team: a@bank.example, b@bank.example.;",
             "desk@\u{ff42}ank\u{3002}example",
@@ -201,6 +207,8 @@ mod tests {
             "From: =?utf-8?q?desk=40bank.example?=, a@other.example",
             "From: desk@bank.example a@other.example",
             "From: <desk@bank.example@other.example>",
+            "From: desk@bank.example:a@other.example",
+            "From: desk@bank.example <>, a@other.example",
             "From: desk@bank.example..",
             "From: desk@bank.example\0.other.example",
             "From\r\n : desk@bank.example",

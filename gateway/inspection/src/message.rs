@@ -26,7 +26,7 @@ pub(crate) struct Message {
     pub(crate) header: Vec<u8>,
     /// The header as it was received, if that differs.
     received: Option<Vec<u8>>,
-    /// A repair has made an empty line, so that a part of the received header is stored as body.
+    /// A repair has made an empty line, so that text of the received header is stored as body.
     pub(crate) has_moved_body: bool,
     pub(crate) is_too_large: bool,
     /// SHA-256 of the whole body, in each form that a signature uses.
@@ -151,7 +151,7 @@ impl Collector {
             None => (self.header, None),
         };
         let end = received.as_ref().and_then(|_| header_size(&header)).unwrap_or(header.len());
-        let has_moved_body = end < header.len();
+        let has_moved_body = !header[end..].trim_ascii().is_empty();
         header.truncate(end);
         Message { header, received, has_moved_body, is_too_large: self.is_too_large, body_hashes, _permit: self.permit }
     }
@@ -179,4 +179,15 @@ pub(crate) fn collected(message: &[u8], piece_bytes: usize) -> Message {
 fn may_be_signed(header: &[u8]) -> bool {
     let is_name = |at: usize| header.get(at..at + 10).is_some_and(|name| name.eq_ignore_ascii_case(b"-signature"));
     memchr::memchr_iter(b'-', header).any(is_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repair_moves_the_body_only_if_header_text_follows_the_new_empty_line() {
+        assert!(!collected(b"A: 1\r\nB: 2\r\r\n\r\ntext\r\n", 3).has_moved_body);
+        assert!(collected(b"A: 1\r\r\nB: 2\r\n\r\ntext\r\n", 3).has_moved_body);
+    }
 }

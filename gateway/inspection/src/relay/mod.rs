@@ -132,6 +132,8 @@ mod tests {
         let from = "from pc (unknown [192.0.2.1])";
         for (rest, expected) in [
             ("(Authenticated sender: ann) by mx (Postfix) with ESMTPSA id 1", "user 192.0.2.1 pc ann"),
+            ("(authenticated bits=0) by mx (8.14.4/8.14.4) with ESMTP id 1", "user 192.0.2.1 pc"),
+            ("by mx (8.14.4/8.14.4) with ESMTP (authenticated bits=0) id 1", "outside 192.0.2.1 pc"),
             ("by mx (Postfix) with UTF8SMTPA id 1", "user 192.0.2.1 pc"),
             ("by mx with esmtpsa (TLS1.3) (Exim 4.96) (envelope-from <a@b>) id 1", "user 192.0.2.1 pc"),
             ("by mx with esmtp (Exim 4.96) (envelope-from <\") with esmtpa (\"@b>) id 1", "outside 192.0.2.1 pc"),
@@ -152,6 +154,7 @@ mod tests {
         for hops in [
             &[&returned, amavis, &entry][..],
             &["by mx.example (Postfix, from userid 110) id 5A", &entry],
+            &["by mx.example (Mail service, from userid 110) id 5A", &entry],
             &["from spamd by mx.example with spam-scanned (Exim 4.96) id 1", &entry],
             &[&transport, &front("a.example (192.0.2.1)")],
             &[&own, &front("mx.example (10.0.0.9)"), &entry],

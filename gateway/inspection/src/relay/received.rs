@@ -70,8 +70,9 @@ impl Hop {
         let (from, after) = rest.split_at(position.unwrap_or(rest.len()));
         let server = Server::parse(after);
         let Some(mut host) = first.and_then(|first| host(first, from, is_exim)) else {
-            let is_postfix =
-                from.is_empty() && matches!(after, [_, _, Comment(text), ..] if text.starts_with("postfix"));
+            // The administrator may have given Postfix another name.
+            let names_postfix = |text: &str| text.starts_with("postfix") || text.contains(", from userid ");
+            let is_postfix = from.is_empty() && matches!(after, [_, _, Comment(text), ..] if names_postfix(text));
             let is_local =
                 if first.is_some() { is_exim && !from.iter().chain(&tokens[..2]).any(has_bracket) } else { is_postfix };
             return (is_local && position.is_some()).then(|| Self::plain(None, server));
@@ -85,9 +86,12 @@ impl Hop {
             Comment(text) => text.strip_prefix("authenticated sender:").map(printable),
             Word(_) => None,
         });
+        // Sendmail writes this comment, and in older versions no protocol of RFC 3848.
+        let is_login = |token: &Token<'_>| matches!(token, Comment(text) if text.starts_with("authenticated bits="));
+        let has_login = host.login.is_some() || !is_exim && from.iter().any(is_login);
         let is_own = server.address == Some(host.address) || word_after(after, "via") == Some("mailbox");
         Some(Self {
-            is_authenticated: host.login.is_some() || protocol.ends_with("mtpa") || protocol.ends_with("mtpsa"),
+            is_authenticated: has_login || protocol.ends_with("mtpa") || protocol.ends_with("mtpsa"),
             is_from_mailbox: protocol == "mapi" && !is_exim,
             is_between_services: protocol == "microsoft" && is_own,
             client: Some(host),

@@ -113,7 +113,10 @@ impl Fields {
                 }
             } else if field.is("Content-Transfer-Encoding") {
                 description.encodings.extend(Encoding::readings(value));
-            } else if field.is("Content-Description") || field.is("Content-Name") {
+            } else if field.is("Content-Description")
+                || field.is("Content-Name")
+                || field.is("Content-Location") && !value.contains(&b':')
+            {
                 titles.push(unfold(value));
             }
         }
@@ -152,9 +155,25 @@ impl Description {
         for name in ["name", "filename"].into_iter().flat_map(|key| parameters.values(key)) {
             self.label.add_name(&encoded_word::decode(&name));
             self.label.add_name(&String::from_utf8_lossy(&name));
+            joined_words(&name).iter().for_each(|joined| self.label.add_name(&encoded_word::decode(joined)));
         }
         parameters
     }
+}
+
+/// Adjacent encoded words as one, if there are any. Some programs join them before decoding.
+fn joined_words(name: &[u8]) -> Option<Vec<u8>> {
+    let lower = name.to_ascii_lowercase();
+    let word = &lower[memchr::memmem::find(&lower, b"=?")?..];
+    let opening = &word[..=memchr::memchr_iter(b'?', word).nth(2)?];
+    let (mut joined, mut from) = (Vec::new(), 0);
+    for at in memchr::memmem::find_iter(&lower, opening) {
+        if let Some(before) = name[from..at].trim_ascii_end().strip_suffix(b"?=") {
+            joined.extend_from_slice(before);
+            from = at + opening.len();
+        }
+    }
+    (from > 0).then(|| [&joined, &name[from..]].concat())
 }
 
 fn is_name_parameter(line: &[u8]) -> bool {

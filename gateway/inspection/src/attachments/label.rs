@@ -18,7 +18,7 @@ const ZIP_DOCUMENTS: &[&str] = &[
     "docx", "docm", "dotx", "dotm", "xlsx", "xlsm", "xlsb", "xltx", "xltm", "xlam", "pptx", "pptm", "ppsx", "ppsm",
     "potx", "potm", "ppam", "sldx", "sldm", "thmx", "vsdx", "vsdm", "vssx", "vssm", "vstx", "vstm", "xps", "oxps",
     "odt", "ods", "odp", "odg", "odf", "odb", "odc", "odm", "ott", "ots", "otp", "otg", "oth", "sxw", "sxc", "sxi",
-    "pages", "numbers", "key", "epub", "hwpx", "ofd",
+    "pages", "numbers", "key", "epub", "hwpx", "ofd", "pkpass", "kmz", "xmind", "3mf",
 ];
 /// Beginnings of their media subtypes.
 const ZIP_DOCUMENT_TYPES: [&str; 3] = ["vnd.openxmlformats-officedocument.", "vnd.oasis.opendocument.", "epub+zip"];

@@ -1,7 +1,8 @@
 //! The values that mail programs may read for one parameter of a field (RFC 2045 5.1, RFC 2231).
 //!
 //! Besides the store's reading, there are those of programs that know no backslashes or comments, that end an unquoted
-//! value at white space, that decode encoded words first, or that join the sections of a value in another order.
+//! value at white space, that need no semicolon, that remove the indentation of a folded line, that decode encoded words
+//! first, or that join the sections of a value in another order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ impl Parameters {
     pub(super) fn read(value: &[u8], found: &mut Found) -> Self {
         // A NUL stays, because a name may end there.
         let unfolded: Vec<u8> = value.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
-        let mut lists = vec![strict(value), literal(&unfolded)];
+        let mut lists = vec![strict(value), literal(&unfolded, b";")];
         if lists[0].len() == PARAMETERS_MAX || value.len() > TEXT_SIZE_BYTES_MAX {
             found.not_checked("a header is too large");
         }
@@ -48,7 +49,9 @@ impl Parameters {
         let shortened = lists[1].iter().map(|(name, value)| (name.clone(), first_word(value).to_vec())).collect();
         let joined = lists[1].iter().map(|(name, value)| (name.clone(), without_comments(value))).collect();
         lists[1].iter_mut().for_each(|(_, value)| value.retain(|&byte| byte != b'"'));
-        lists.extend([shortened, joined]);
+        lists.extend([shortened, joined, separate_words(&unfolded)]);
+        let lines: Vec<_> = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).collect();
+        lists.push(strict(&lines.concat()));
         Self { lists }
     }
 
@@ -82,12 +85,18 @@ fn strict(value: &[u8]) -> Vec<Parameter> {
     parameters::parameters(&mut Cursor::new(value), &mut Allowance::new())
 }
 
-/// Split at each semicolon outside quotes. The values keep their quotes, backslashes and comments.
-fn literal(value: &[u8]) -> Vec<Parameter> {
+/// Split at white space too, as in `charset=x name=y`.
+fn separate_words(value: &[u8]) -> Vec<Parameter> {
+    let words = literal(value, b"; \t").into_iter().map(|(name, value)| (name, first_word(&value).to_vec()));
+    words.filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// Split at each separator outside quotes. The values keep their quotes, backslashes and comments.
+fn literal(value: &[u8], separators: &[u8]) -> Vec<Parameter> {
     let mut is_quoted = false;
     let pieces = value.split(|&byte| {
         is_quoted ^= byte == b'"';
-        byte == b';' && !is_quoted
+        separators.contains(&byte) && !is_quoted
     });
     let parameter = |piece: &[u8]| {
         let (name, value) = piece.split_at(memchr::memchr(b'=', piece)?);

@@ -129,6 +129,8 @@ fn types_are_found_by_name_and_content() {
     check(&part("a/b; name=a.txt", ZIP), "txt zip");
     check("Content-Type: application/hta\n\n<script>", "hta");
     check("Content-Type: a/b\nContent-Description: a.js\n\nx", "js");
+    check("Content-Type: a/b\nContent-Location: a.js\n\nx", "js");
+    check("Content-Type: a/b\nContent-Location: https://example.com\n\nx", "");
     check("Content-Type: a/b; name=a.txt\nContent-Description: about node.js\n\nx", "txt");
     check("\nContent-Type: a/b; name=only-text.exe\n\n", "");
 }
@@ -142,6 +144,11 @@ fn every_reading_of_a_name_counts() {
         "filename=a.txt; filename*=utf-8''a.js",
         "filename=a.txt filename=a.js",
         "filename=a.js b.txt",
+        "size=1 filename=a.js",
+        "size=1\n filename=\"a b.js\"",
+        "filename=\"a.j\n s\"",
+        "filename=\"=?utf-8?B?YS?= =?UTF-8?b?5qcw==?=\"",
+        "filename=\"=?utf-8?Q?a.j=7?==?utf-8?Q?3?=\"",
         "filename=a.js(comment)",
         "filename=a.j(comment)s",
         "filename='a.js'",
@@ -213,7 +220,7 @@ fn end_of_a_domain_is_no_extension_unless_the_content_may_be_a_program() {
 
 #[test]
 fn document_that_is_a_zip_file_is_no_archive() {
-    for extension in ["docx", "xlsb", "ppsx", "dotx", "ott", "pages"] {
+    for extension in ["docx", "xlsb", "ppsx", "dotx", "ott", "pages", "pkpass"] {
         check(&part(&format!("a/b; name=a.{extension}"), ZIP), extension);
     }
     check(&part("application/vnd.oasis.opendocument.text", ZIP), "");

@@ -140,7 +140,8 @@ fn session_of_a_disabled_user_ends_without_change_notification() {
         let disabled = Instant::now();
         ensure!(imap.receives_within(Duration::from_secs(300))? && imap.line()?.starts_with("* BYE"));
         println!("the session ended after {:?}", disabled.elapsed());
-        ensure!(proxy.refused_notifications.load(Ordering::SeqCst) == 1 && problems(&server)?.is_empty());
+        let (refused, problems) = (proxy.refused_notifications.load(Ordering::SeqCst), problems(&server)?);
+        ensure!(refused == 1 && problems.is_empty(), "{refused} requests for notifications; {problems:?}");
         Ok(())
     });
 }

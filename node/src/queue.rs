@@ -200,6 +200,12 @@ fn show(items: &[Value], json: bool) -> Done {
     Ok(())
 }
 
+/// The queue records only that no DSN is outstanding. None is sent for spam, for a null sender or with `NOTIFY=NEVER`.
+fn bounce_remark(recipient: &Value) -> &'static str {
+    let is_settled = recipient["end_told"] == json!(true) && recipient["state"] == "failed";
+    if is_settled { ", bounce sent or not required" } else { "" }
+}
+
 fn show_recipient(recipient: &Value) {
     let due = recipient["due_unix_millis"].as_u64();
     let when = due.map(|due| format!(", next attempt {}", time(Some(due)))).unwrap_or_default();
@@ -207,8 +213,7 @@ fn show_recipient(recipient: &Value) {
     let uncertain = uncertain
         .map(|count| format!(", attempts without a final reply: {count} (may be delivered twice)"))
         .unwrap_or_default();
-    let bounced =
-        if recipient["end_told"] == json!(true) && recipient["state"] == "failed" { ", bounce sent" } else { "" };
+    let bounced = bounce_remark(recipient);
     println!(
         "  to {} via {}: {}{when}{uncertain}{bounced}",
         text(&recipient["address"]),
@@ -280,6 +285,13 @@ mod tests {
         summarise(&mut item);
         let shown = [&item["to"], &item["state"], &item["attempts"], &item["last"]].map(text);
         assert_eq!(shown, ["bob@remote.example and 2 more", "2 waiting, 1 delivered", "3", "450 4.7.1 try 3"]);
+    }
+
+    #[test]
+    fn trace_does_not_claim_a_bounce_that_may_have_been_suppressed() {
+        let remark = |state, end_told| bounce_remark(&json!({ "state": state, "end_told": end_told }));
+        assert_eq!(remark("failed", true), ", bounce sent or not required");
+        assert_eq!([remark("failed", false), remark("delivered", true)], ["", ""]);
     }
 
     #[test]

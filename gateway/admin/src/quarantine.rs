@@ -33,7 +33,7 @@ pub(crate) struct RecordView {
     received_unix_millis: u64,
     /// Envelope sender.
     sender: String,
-    /// Address of the client.
+    /// Address of the client; `unknown` for queued mail whose Received field names none.
     client: String,
     /// What happened to it.
     decisions: Vec<DecisionView>,
@@ -122,7 +122,7 @@ impl From<Record> for RecordView {
             message_id: record.message_id,
             received_unix_millis: record.at.get(),
             sender: record.sender.to_string(),
-            client: record.client.to_string(),
+            client: if record.client.is_unspecified() { "unknown".to_owned() } else { record.client.to_string() },
             decisions: record.decisions.into_iter().map(view).collect(),
         }
     }

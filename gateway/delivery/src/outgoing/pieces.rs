@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use memchr::memmem;
-use securanet_gateway::{model::StoreError, store::Content};
+use securanet_gateway::{
+    model::{StoreError, content::Ingested},
+    store::{Content, ContentSink},
+};
 
 /// Piece size: large enough for fast reading, small enough that a thousand deliveries use a quarter of a GiB.
 const PIECE_BYTES: u64 = 256 * 1024;
@@ -18,7 +21,23 @@ pub(crate) struct Pieces<'c> {
 impl<'c> Pieces<'c> {
     /// The whole message.
     pub(crate) fn all(content: &'c dyn Content) -> Self {
-        Self { content, left: 0..content.size_bytes() }
+        Self::after(content, 0)
+    }
+
+    /// The message without its first bytes.
+    pub(crate) fn after(content: &'c dyn Content, skipped_bytes: u64) -> Self {
+        Self { content, left: skipped_bytes..content.size_bytes() }
+    }
+
+    /// Stores the remaining bytes as a new message.
+    ///
+    /// # Errors
+    /// As [`Pieces::next`], and those of the sink.
+    pub(crate) async fn store_in(mut self, mut sink: Box<dyn ContentSink>) -> Result<Ingested, StoreError> {
+        while let Some(piece) = self.next().await? {
+            sink.write(&piece).await?;
+        }
+        sink.finish().await
     }
 
     /// The next bytes, never empty; `None` at the end.

@@ -37,14 +37,13 @@ use super::{
     forward::Sent,
     job::{self, DeliveryJob, Verdict, local_verdict},
 };
+use crate::outgoing::Pieces;
 
 /// Time limit for one recipient: its lookups, its content and its commit.
 const TIMEOUT: Duration = Duration::from_millis(2 * limits::COMMIT_TIMEOUT_MILLIS);
 /// Retry interval if the shard does not know the account as the directory has it: the account is being moved, or the
 /// directory's answer was outdated.
 const MOVING_SECONDS: u32 = 5;
-/// Read size in bytes.
-const PIECE_BYTES: u64 = 64 * 1024;
 /// Maximum length of this server's Received field.
 const TRACE_BYTES_MAX: u64 = 4096;
 
@@ -272,14 +271,9 @@ impl Delivery<'_> {
         let size = content.size_bytes();
         let start = content.read(0..size.min(TRACE_BYTES_MAX)).await?;
         let trace = &start[..trace_bytes(&start)];
-        let mut at = trace.len() as u64;
-        let mut sink = self.core.client.store().put(tenant, trace.to_vec(), Some(size - at)).await?;
-        while at < size {
-            let end = size.min(at + PIECE_BYTES);
-            sink.write(&content.read(at..end).await?).await?;
-            at = end;
-        }
-        sink.finish().await
+        let skipped_bytes = trace.len() as u64;
+        let sink = self.core.client.store().put(tenant, trace.to_vec(), Some(size - skipped_bytes)).await?;
+        Pieces::after(content, skipped_bytes).store_in(sink).await
     }
 }
 

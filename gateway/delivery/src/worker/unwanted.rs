@@ -98,16 +98,13 @@ impl<'a> Unwanted<'a> {
         tenant: TenantId,
         failed: &[&RecipientView],
     ) -> Result<Outbound, StoreError> {
-        let mut sink = self.core.client.store().put(tenant, Vec::new(), Some(content.size_bytes())).await?;
-        let mut pieces = Pieces::all(content);
-        while let Some(piece) = pieces.next().await? {
-            sink.write(&piece).await?;
-        }
+        let sink = self.core.client.store().put(tenant, Vec::new(), Some(content.size_bytes())).await?;
+        let stored = Pieces::all(content).store_in(sink).await?;
         let mut options = self.view.options.clone();
         // A release comes later than any deadline of the sender.
         options.deliver_by = None;
         Ok(Outbound {
-            message: sink.finish().await?.message,
+            message: stored.message,
             sender: self.view.sender.clone(),
             recipients: failed.iter().map(|one| one.recipient.clone()).collect(),
             options,
@@ -135,6 +132,7 @@ impl<'a> Unwanted<'a> {
             message_id: view.message_id.as_deref().map(|id| id.trim_matches(['<', '>']).to_owned()),
             at: self.core.now(),
             sender: view.sender.clone(),
+            // The record has no other way to say "unknown"; the admin API shows it as that.
             client: client_in(&value(header, b"received")).unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             decisions: vec![decision],
         };

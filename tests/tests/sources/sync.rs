@@ -83,31 +83,37 @@ fn users_groups_and_contacts_follow_the_controller() {
         controller.set_password(&user_dn(4), "Next.Pa55")?;
         ensure!(other.line()?.starts_with("* BYE"));
 
-        let moved = format!("CN=Petra 2,OU=Groups,{COMPANY}");
-        controller.modify(&format!(
-            "dn: {}\nchangetype: modrdn\nnewrdn: CN=Petra 2\ndeleteoldrdn: 1\nnewsuperior: OU=Groups,{COMPANY}\n",
-            user_dn(2)
-        ))?;
-        let married = [
-            ("proxyAddresses", "SMTP:petra@corp.example"),
-            ("mail", "petra@corp.example"),
-            ("userAccountControl", "512"),
-        ];
-        controller.set(&moved, &married)?;
-        await_address(&server, "petra@corp.example")?;
-        ["user2", "team"].into_iter().try_for_each(|local| deliver(&server, &format!("{local}@corp.example")))?;
-        controller.modify(&format!("dn: {moved}\nchangetype: delete\n"))?;
-        await_state(&server, "petra@corp.example", "missing")?;
-        expect_login(&server, "petra@corp.example", WINDOWS_PASSWORD, REFUSED)?;
-        restore(&controller, &moved)?;
-        controller.set_password(&moved, "Back.Pa55")?;
-        controller.set(&moved, &married)?;
-        await_state(&server, "petra@corp.example", "enabled")?;
-        let mut imap = session(&server, "petra@corp.example", "Back.Pa55")?;
-        wait("the mailbox is the same", || Ok(headers(&mut imap)?.len() == 7))?;
+        user_keeps_the_mailbox_when_renamed_deleted_and_restored(&controller, &server)?;
         ensure!(problems(&server)?.is_empty());
         Ok(())
     });
+}
+
+/// User 2 is disabled and has five messages.
+fn user_keeps_the_mailbox_when_renamed_deleted_and_restored(
+    controller: &Directory,
+    server: &Server,
+) -> anyhow::Result<()> {
+    let moved = format!("CN=Petra 2,OU=Groups,{COMPANY}");
+    controller.modify(&format!(
+        "dn: {}\nchangetype: modrdn\nnewrdn: CN=Petra 2\ndeleteoldrdn: 1\nnewsuperior: OU=Groups,{COMPANY}\n",
+        user_dn(2)
+    ))?;
+    let married =
+        [("proxyAddresses", "SMTP:petra@corp.example"), ("mail", "petra@corp.example"), ("userAccountControl", "512")];
+    controller.set(&moved, &married)?;
+    await_address(server, "petra@corp.example")?;
+    ["user2", "team"].into_iter().try_for_each(|local| deliver(server, &format!("{local}@corp.example")))?;
+    controller.modify(&format!("dn: {moved}\nchangetype: delete\n"))?;
+    await_state(server, "petra@corp.example", "missing")?;
+    expect_login(server, "petra@corp.example", WINDOWS_PASSWORD, REFUSED)?;
+    restore(controller, &moved)?;
+    controller.set_password(&moved, "Back.Pa55")?;
+    controller.set(&moved, &married)?;
+    await_state(server, "petra@corp.example", "enabled")?;
+    let mut imap = session(server, "petra@corp.example", "Back.Pa55")?;
+    wait("the mailbox is the same", || Ok(headers(&mut imap)?.len() == 7))?;
+    Ok(())
 }
 
 #[test]

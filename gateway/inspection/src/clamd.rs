@@ -22,19 +22,18 @@ use crate::filter::{
 const EICAR_REVERSED: &str = r"*H+H$!ELIF-TSET-SURIVITNA-DRADNATS-RACIE$}7)CC7)^P(45XZP\4[PA@%P!O5X";
 const SIGNATURE_AGE_MAX: SignedDuration = SignedDuration::from_hours(72);
 /// Categories in the names of signatures, official and of other publishers, in lower case. Any other one is malware.
-const PHISHING_CATEGORIES: [&str; 6] = ["phishing", "phish", "phishtank", "safebrowsing", "spear", "spearl"];
-const SPAM_CATEGORIES: [&str; 22] = [
-    "spam",
+const PHISHING_CATEGORIES: [&str; 4] = ["phishing", "phish", "phishtank", "safebrowsing"];
+const SPAM_CATEGORIES: [&str; 4] = ["spam", "junk", "scam", "scamnailer"];
+/// Categories of the publisher Sanesecurity. Elsewhere they mean other things: `Img.Exploit` is malware in a picture.
+const SANESECURITY_PHISHING: [&str; 2] = ["spear", "spearl"];
+const SANESECURITY_SPAM: [&str; 18] = [
     "spaml",
     "spamimg",
     "spamattach",
-    "junk",
     "jurlbl",
     "jurlbla",
     "blurl",
-    "scam",
     "scaml",
-    "scamnailer",
     "lott",
     "hdr",
     "img",
@@ -149,6 +148,12 @@ fn class_of(found: &str) -> Result<(&'static str, Rule), Failure> {
         }
         ["heuristics", "broken", ..] => ("damaged file", Rule::Content(&UNWANTED_PROGRAM)),
         ["pua", ..] => ("potentially unwanted application", Rule::Content(&UNWANTED_PROGRAM)),
+        ["sanesecurity", category, ..] if SANESECURITY_PHISHING.contains(&category) => {
+            ("phishing", Rule::Content(&PHISHING))
+        }
+        ["sanesecurity", category, ..] if SANESECURITY_SPAM.contains(&category) => {
+            ("spam", Rule::Content(&SPAM_SIGNATURE))
+        }
         _ if has(&PHISHING_CATEGORIES) => ("phishing", Rule::Content(&PHISHING)),
         _ if has(&SPAM_CATEGORIES) => ("spam", Rule::Content(&SPAM_SIGNATURE)),
         _ => ("malware", Rule::Content(&MALWARE)),
@@ -184,6 +189,11 @@ mod tests {
             ("stream: SecuriteInfo.com.Spam-1234.UNOFFICIAL FOUND", "filter.spam_signature"),
             ("stream: YARA.Sanesecurity_Spam_test.UNOFFICIAL FOUND", "filter.spam_signature"),
             ("stream: Sanesecurity.Foxhole.Zip_exe.UNOFFICIAL FOUND", "filter.malware"),
+            ("stream: Sanesecurity.Img.12.UNOFFICIAL FOUND", "filter.spam_signature"),
+            ("stream: Sanesecurity.Spear.12.UNOFFICIAL FOUND", "filter.phishing"),
+            ("stream: BC.Img.Exploit.CVE_2017_12099-6336630-0 FOUND", "filter.malware"),
+            ("stream: Img.Packed.PngContainsDownloadCmd-6786216-0 FOUND", "filter.malware"),
+            ("stream: YARA.Cred_Stealer.UNOFFICIAL FOUND", "filter.malware"),
             ("stream: Win.Trojan.Spam-1 FOUND", "filter.malware"),
             ("stream: Heuristics.Exploit.W32.MS04-028 FOUND", "filter.malware"),
             ("stream: Heuristics.Limits.Exceeded.MaxScanTime FOUND", "this attempt"),

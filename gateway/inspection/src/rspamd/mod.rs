@@ -32,6 +32,7 @@ const LIMITED_BYTES_MIN: usize = 64 * 1024;
 struct Post {
     body: mpsc::Sender<Bytes>,
     exchange: JoinSet<Result<(StatusCode, Bytes), Failure>>,
+    has_response: bool,
 }
 
 impl Post {
@@ -62,7 +63,7 @@ impl Post {
                 never = driving => never,
             }
         });
-        Ok(Self { body, exchange })
+        Ok(Self { body, exchange, has_response: false })
     }
 
     async fn write(&mut self, bytes: Bytes) -> Result<(), Failure> {
@@ -88,7 +89,10 @@ impl Post {
 
     async fn finish(&mut self) -> Result<(StatusCode, Bytes), Failure> {
         self.body.close_channel();
-        self.exchange.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Failure::invalid("none")))
+        let ended = self.exchange.join_next().await.and_then(Result::ok);
+        let response = ended.unwrap_or_else(|| Err(Failure::invalid("none")));
+        self.has_response |= response.is_ok();
+        response
     }
 }
 
@@ -180,7 +184,8 @@ impl Rspamd {
 
     /// Above `max_message`, rspamd closes the connection without a reply. Only another scan tells that from an outage.
     async fn cause_of(&self, failure: Failure) -> Failure {
-        let may_be_limit = matches!(failure, Failure::Filter(_)) && self.sent_bytes >= LIMITED_BYTES_MIN;
+        let may_be_limit =
+            matches!(failure, Failure::Filter(_)) && !self.post.has_response && self.sent_bytes >= LIMITED_BYTES_MIN;
         if may_be_limit && self.scan_with_score(0.0).await.is_ok() {
             return Failure::Limit(format!("rspamd refuses this message, see its max_message ({failure})"));
         }
@@ -262,5 +267,42 @@ pub(crate) async fn learn(
             Err(Failure::Filter(format!("HTTP status {status}: {}", one_line(&String::from_utf8_lossy(&body)))))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// Sends one response for each connection, after the end of the request.
+    async fn serve(listener: TcpListener, responses: [(&str, &str); 2]) {
+        for (status, body) in responses {
+            let (mut tcp, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(b"\r\n0\r\n\r\n") {
+                assert_ne!(tcp.read_buf(&mut request).await.unwrap(), 0);
+            }
+            let response = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            tcp.write_all(response.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn error_status_for_a_large_message_is_no_limit() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let scanned = r#"{"action":"no action","score":0.0,"required_score":15.0,"symbols":{}}"#;
+        let server = tokio::spawn(serve(listener, [("500 Error", "{}"), ("200 OK", scanned)]));
+        let post = Post::begin(connect(&address).await.unwrap(), "/checkv2", &[]).await.unwrap();
+        let mut rspamd =
+            Rspamd { post, name: String::new(), address, mail: None, sent_bytes: 0, is_client_unknown: false };
+        let failure = rspamd.write(&vec![b'a'; LIMITED_BYTES_MIN], true).await.err();
+        assert!(matches!(failure, Some(Failure::Filter(_))), "{failure:?}");
+        assert!(rspamd.scan_with_score(0.0).await.is_ok(), "another scan succeeds");
+        server.await.unwrap();
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the attachments in Outlook's `.msg` files (MS-OXMSG), and reads the properties that TNEF has too.
 //!
 //! Such a file is a compound file (MS-CFB): a small file system, which cannot be read as a stream. So it is held in
-//! memory, within limits. Older office documents are compound files too; they have no storage for an attachment, which
-//! is noticed without holding them.
+//! memory, within limits. Older office documents are compound files too, and are held as well; they have no storage
+//! for an attachment, so the limits do not refuse them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -121,7 +121,8 @@ fn is_named(entry: &[u8], start: &str) -> bool {
 pub(super) struct Compound {
     /// Counted in [`HELD_BYTES`].
     bytes: Vec<u8>,
-    is_too_large: bool,
+    /// Why it is no longer held.
+    exceeded: Option<&'static str>,
     /// The incomplete block at the end; directory entries are aligned to their size.
     block: Vec<u8>,
     has_attachment: bool,
@@ -134,20 +135,23 @@ impl Compound {
         self.block.extend_from_slice(bytes);
         self.has_attachment |= self.block.chunks_exact(ENTRY_BYTES).any(|entry| is_named(entry, ATTACHMENT_STORAGE));
         self.block.drain(..self.block.len() / ENTRY_BYTES * ENTRY_BYTES);
-        if self.is_too_large {
+        if self.exceeded.is_some() {
             return;
         }
         self.bytes.extend_from_slice(bytes);
         let held = HELD_BYTES.fetch_add(bytes.len(), Ordering::Relaxed) + bytes.len();
-        if held > HELD_BYTES_MAX || self.bytes.len() > FILE_BYTES_MAX {
-            self.is_too_large = true;
+        if self.bytes.len() > FILE_BYTES_MAX {
+            self.exceeded = Some("an Outlook message is too large");
+            self.release();
+        } else if held > HELD_BYTES_MAX {
+            self.exceeded = Some("no memory is free for an Outlook message");
             self.release();
         }
     }
 
     pub(super) fn finish(self, found: &mut Found) {
-        if self.has_attachment && self.is_too_large {
-            found.not_checked("an Outlook message is too large");
+        if let Some(reason) = self.exceeded.filter(|_| self.has_attachment) {
+            found.not_checked(reason);
         } else if self.has_attachment && Volume::open(&self.bytes).and_then(|volume| volume.search(found)).is_none() {
             found.not_checked("an Outlook message is damaged");
         }

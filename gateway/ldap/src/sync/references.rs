@@ -133,6 +133,9 @@ impl<'a> Known<'a> {
             }
             match self.target(dn) {
                 Target::Address(entry, address) => leaves.found.push((entry, address)),
+                Target::Group(group) if has_hidden_members(group) => {
+                    leaves.unresolved.get_or_insert_with(|| format!("the members of {} are hidden", dn.as_str()));
+                }
                 Target::Group(group) => open.extend(&group.references.members),
                 Target::NoRecipient => {}
                 Target::Unresolved(reason) => drop(leaves.unresolved.get_or_insert(reason)),

@@ -119,7 +119,7 @@ impl<'a> Of<'a> {
 
     /// The directory refuses a forwarding to a list that contains the user, so that one goes to the members.
     fn forwarding_to_group(&self, group: &'a Entry) -> Result<Vec<Address>, String> {
-        let members = self.known.leaves(&group.references.members);
+        let members = self.known.leaves(std::slice::from_ref(&group.dn));
         let is_member = members.found.iter().any(|(member, _)| member.id == self.entry.id);
         let values = self.known.values(group).filter(|values| values.kind != EntryKind::List || !is_member);
         match (values.and_then(EntryValues::target), members.unresolved.clone()) {

@@ -190,3 +190,12 @@ async fn delegates_and_owners_are_resolved_or_reported() {
     let is_berts = |entry: &StoredEntry| matches!(&entry.relations, Some(Relations::List { owner, .. }) if *owner == Some(address("bert")));
     assert!(entries.iter().any(is_berts));
 }
+
+#[tokio::test]
+async fn delegate_group_with_hidden_members_is_reported() {
+    let mut company = Company::new(0).await;
+    company.put("board", "objectClass: group|hideDLMembership: TRUE");
+    company.move_out("board");
+    company.user("ann", "publicDelegates: board");
+    assert_says(&company.sync().await.notes, "a delegate is unresolved: the members of board are hidden");
+}

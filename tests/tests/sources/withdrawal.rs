@@ -132,6 +132,24 @@ fn app_passwords_are_refused_while_the_limit_on_removals_blocks_runs() {
 }
 
 #[test]
+fn expired_user_is_refused_although_the_server_accepts_the_password() {
+    with_directories(|| {
+        let ldap = Directory::openldap(2)?;
+        let mut server = Server::start(&[])?;
+        wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        let [staying, leaver] = add_library(&server, &ldap, [1, 2])?;
+        server.cli(&["source", "set", "lib", "--attribute", "expires=shadowExpire"], "")?;
+        ldap.set(&reader_dn(2), &[("objectClass", "inetOrgPerson|shadowAccount"), ("shadowExpire", "1")])?;
+        ensure!(ldap.accepts(&reader_dn(2), WINDOWS_PASSWORD)?);
+        // A new process has no recent response of the source.
+        server.restart()?;
+        expect_login(&server, &leaver.name, WINDOWS_PASSWORD, DISABLED)?;
+        leaver.expect(&server, DISABLED)?;
+        expect_login(&server, &staying.name, WINDOWS_PASSWORD, "OK")
+    });
+}
+
+#[test]
 fn hidden_attributes_are_a_fault_and_lock_no_account() {
     with_directories(|| {
         let controller = Directory::controller()?;

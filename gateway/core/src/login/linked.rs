@@ -12,7 +12,7 @@ use securanet_model::{
     directory::{Account, DirectoryReply, Verifiers},
     outbound::WorkerId,
     policy::Scope,
-    source::{CACHED_VERIFIER_LIFETIME, CachedVerifier, Link, Source, SourceCommand, UserState},
+    source::{CACHED_VERIFIER_LIFETIME, CachedVerifier, Link, Source, SourceCommand, SourceKind, UserState},
 };
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
@@ -232,6 +232,7 @@ impl LinkedLogin<'_> {
         metric::source_login(if outcome == BindOutcome::Accepted { "accepted" } else { "rejected" });
         let error = match outcome {
             BindOutcome::Accepted => {
+                self.check_unenforced_state().await?;
                 self.cache_verifier(entry, matches).await;
                 return Ok(());
             }
@@ -248,6 +249,19 @@ impl LinkedLogin<'_> {
             self.access().await;
         }
         Err(error.into())
+    }
+
+    /// Active Directory refuses the bind of a disabled or expired user. Other servers ignore attributes such as
+    /// `shadowExpire`, so a correct password says nothing about them.
+    async fn check_unenforced_state(&self) -> Result<(), LoginError> {
+        match self.source.kind {
+            SourceKind::ActiveDirectory => Ok(()),
+            SourceKind::Ldap => match self.access().await {
+                // The bind is newer than a server that does not show the user yet.
+                UserAccess::Missing => Ok(()),
+                access @ (UserAccess::Granted | UserAccess::Disabled | UserAccess::Unreadable) => allow(access),
+            },
+        }
     }
 
     fn remember_wrong(&self, entry: &LoginEntry) -> LoginError {

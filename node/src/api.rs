@@ -9,7 +9,7 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use securanet_gateway::visible::visible;
+use securanet_gateway::mail::visible::visible;
 use serde_json::Value;
 
 use crate::config::Config;

@@ -10,13 +10,12 @@ use anyhow::{Context, bail};
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::Node;
 use securanet_gateway::{
-    client::StoreClient,
-    connection::Shutdown,
     contacts::{self, AddressBooks},
     link::Link,
+    listener::connection::Shutdown,
+    mail::quarantine,
     model::{GroupId, screening},
-    quarantine,
-    remote::RemoteStore,
+    store::{client::StoreClient, remote::RemoteStore},
 };
 use tokio::{
     task::{JoinHandle, JoinSet},

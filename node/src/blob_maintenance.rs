@@ -13,7 +13,7 @@ use securanet_blob::{
 };
 use securanet_gateway::{
     clock,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{Answer, BlobId, Freshness, GroupId, Query, StoreError},
 };
 use securanet_kv::{KeyRange, KeyValue, KvError};

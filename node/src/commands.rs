@@ -5,7 +5,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use anyhow::{Context, bail};
 use comfy_table::{Table, presets::NOTHING};
 use hyper::Method;
-use securanet_gateway::visible::{read, visible};
+use securanet_gateway::mail::visible::{read, visible};
 use serde_json::{Value, json};
 
 use crate::{

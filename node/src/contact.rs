@@ -6,8 +6,8 @@ use anyhow::{Context, ensure};
 use hyper::Method;
 use securanet_gateway::{
     contacts::{self, Field, files, vcard::VCard},
+    mail::name,
     model::contacts::{CARD_BYTES_MAX, DEFAULT_BOOK},
-    name,
 };
 use serde_json::{Value, json};
 

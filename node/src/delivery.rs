@@ -15,7 +15,9 @@ use securanet_delivery::{
     tls_report::{Tally, TlsReportSettings, TlsReporter},
     worker::{Worker, WorkerSettings},
 };
-use securanet_gateway::{client::StoreClient, connection::Shutdown, model::DomainName, protection::Protection};
+use securanet_gateway::{
+    listener::connection::Shutdown, model::DomainName, protection::Protection, store::client::StoreClient,
+};
 use serde::Deserialize;
 
 use crate::{cluster::homes::Homes, own_addresses};

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use securanet_gateway::{connection::Shutdown, model::StoreError};
+use securanet_gateway::{listener::connection::Shutdown, model::StoreError};
 
 /// Interval between measurements. No disk writes the default reserve of 1 GiB within it.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::{Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
-    client::StoreClient,
-    connection::Shutdown,
     link::Identity,
+    listener::connection::Shutdown,
     model::{
         GroupId, ReplicaId, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
@@ -15,8 +14,7 @@ use securanet_gateway::{
         lifecycle::Lifecycle,
         nodes,
     },
-    remote::RemoteStore,
-    store::{BoxFuture, Store},
+    store::{BoxFuture, Store, client::StoreClient, remote::RemoteStore},
 };
 
 use tokio::time::timeout;

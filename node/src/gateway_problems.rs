@@ -5,14 +5,13 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use futures::{StreamExt, stream};
 use securanet_admin::{Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
-    client::StoreClient,
+    mail::signing::SigningKey,
     model::{
         DomainName, GroupId, ReplicaId, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
         dkim::{DkimKey, DkimState},
     },
-    signing::SigningKey,
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient},
 };
 use securanet_inspection::sender::Finding;
 use tokio::time::{Instant, timeout_at};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use securanet_delivery::dns::{Dns, DnsSettings};
 use securanet_gateway::{
-    client::StoreClient,
-    connection::Shutdown,
-    inspection::Filters,
+    listener::connection::Shutdown,
+    mail::inspection::Filters,
     model::{Address, DomainName},
     protection::Protection,
+    store::client::StoreClient,
 };
 use securanet_inspection::{
     Checks, Names,

@@ -7,13 +7,15 @@ use std::{
 
 use securanet_dav::Dav;
 use securanet_gateway::{
-    connection::{Protocol, Shutdown},
     contacts::{AddressBooks, collect::Collector},
-    listener::{self, ConnectionLimit, Listener, ListenerSettings},
+    listener::{
+        self, ConnectionLimit, Listener, ListenerSettings,
+        connection::{Protocol, Shutdown},
+        tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
+    },
     login::{Authenticator, LoginSettings},
     model::protection::Service as Login,
     source::Sources,
-    tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
 };
 use securanet_imap::{Imap, ImapSettings};
 use securanet_ldap::server::LdapServer;

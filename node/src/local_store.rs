@@ -10,7 +10,7 @@ use securanet_blob::{
 };
 use securanet_gateway::{
     clock,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::directory::{Cluster, DirectoryAnswer, DirectoryQuery},
 };
 use securanet_kv::rocks::make_directory;

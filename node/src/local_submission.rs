@@ -16,13 +16,15 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, Shutdown},
-    listener::ListenerSettings,
+    listener::{
+        ListenerSettings,
+        connection::{Connection, Shutdown},
+    },
     model::{
         Address, DomainName, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery, Page},
     },
+    store::client::StoreClient,
 };
 use securanet_smtp::{LocalUser, Smtp};
 use tokio::{

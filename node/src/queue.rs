@@ -2,7 +2,7 @@
 
 use comfy_table::{Table, presets::NOTHING};
 use hyper::Method;
-use securanet_gateway::visible::visible;
+use securanet_gateway::mail::visible::visible;
 use serde_json::{Value, json};
 
 use crate::{

@@ -14,8 +14,8 @@ use securanet_blob::{
     seal,
 };
 use securanet_gateway::{
-    client, clock,
-    connection::Shutdown,
+    clock,
+    listener::connection::Shutdown,
     model::{
         Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
@@ -28,8 +28,7 @@ use securanet_gateway::{
         request::Topic,
         screening::ScreeningCommand,
     },
-    origin::Origin,
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client, origin::Origin},
 };
 use securanet_raft::Groups;
 use tokio::sync::watch;

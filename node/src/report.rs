@@ -6,7 +6,7 @@ use futures::future::join_all;
 use metrics::gauge;
 use securanet_gateway::{
     clock,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         Answer, GroupId, Query, ReplicaId, UnixMillis,
         delivery::{QueueAnswer, QueueQuery},

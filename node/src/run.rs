@@ -9,8 +9,8 @@ use anyhow::Context;
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::{Hosts, Node, Token};
 use securanet_gateway::{
-    connection::{DrainHandle, Shutdown},
     contacts::AddressBooks,
+    listener::connection::{DrainHandle, Shutdown},
     login::password::Password,
     model::DomainName,
     source::Sources,

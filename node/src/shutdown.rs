@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use securanet_gateway::connection::DrainHandle;
+use securanet_gateway::listener::connection::DrainHandle;
 use serde::Deserialize;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},

@@ -5,10 +5,9 @@ use std::{sync::Arc, time::Instant};
 use metrics_exporter_prometheus::PrometheusHandle;
 use securanet_admin::{Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
-    client::StoreClient,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{GroupId, ReplicaId, StoreError},
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient},
 };
 use securanet_raft::{Groups, Stores};
 

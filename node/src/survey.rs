@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use metrics::gauge;
 use securanet_gateway::{
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         directory::{DirectoryAnswer, DirectoryQuery},
         nodes::Node,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use securanet_gateway::visible::{visible, visible_json};
+use securanet_gateway::mail::visible::{visible, visible_json};
 use tracing_subscriber::{EnvFilter, layer::SubscriberExt, util::SubscriberInitExt};
 
 use crate::config::{Log, LogFormat};

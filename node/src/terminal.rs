@@ -2,12 +2,12 @@
 
 use std::ffi::OsString;
 
-use securanet_gateway::visible;
+use securanet_gateway::mail::visible;
 
 /// Prints one line with control characters escaped.
 macro_rules! say {
     ($($argument:tt)*) => {
-        println!("{}", ::securanet_gateway::visible::visible(&format!($($argument)*)))
+        println!("{}", ::securanet_gateway::mail::visible::visible(&format!($($argument)*)))
     };
 }
 pub(crate) use say;

@@ -14,7 +14,7 @@ use securanet_blob::{
     Reservation,
     budget::{Budget, Request},
 };
-use securanet_gateway::{connection::Shutdown, model::StoreError};
+use securanet_gateway::{listener::connection::Shutdown, model::StoreError};
 use tokio::time::{sleep, timeout};
 
 /// Maximum time that a message waits for memory: longer than other messages need to finish, and less than the 2 minutes that a

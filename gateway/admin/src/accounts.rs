@@ -6,7 +6,6 @@
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::{
-    client::AccountLocation,
     model::{
         Address, DomainName,
         account::{AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply},
@@ -16,6 +15,7 @@ use securanet_gateway::{
         },
         source::UserState,
     },
+    store::client::AccountLocation,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

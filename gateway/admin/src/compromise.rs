@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use axum::{Json, extract::State};
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Freshness,
         directory::{Account, DirectoryAnswer, DirectoryQuery},
@@ -12,6 +11,7 @@ use securanet_gateway::{
         protection::{Measure, ProtectionAnswer, ProtectionCommand, ProtectionQuery},
     },
     protection::measures,
+    store::client::StoreClient,
 };
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -9,7 +9,6 @@
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
-    client::AccountLocation,
     model::{
         Address, MailboxId, Uid,
         account::{AccountAnswer, AccountQuery, AccountRef, MailboxInfo, Message, PageQuery, UidSet},
@@ -17,6 +16,7 @@ use securanet_gateway::{
         record,
         summary::Envelope,
     },
+    store::client::AccountLocation,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

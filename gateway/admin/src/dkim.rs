@@ -2,12 +2,12 @@
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
+    mail::signing::{KeyError, SigningKey, txt_strings},
     model::{
         DomainName,
         directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
         dkim::{DkimAlgorithm, DkimKey, DkimState, Selector, SelectorError},
     },
-    signing::{KeyError, SigningKey, txt_strings},
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

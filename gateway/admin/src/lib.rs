@@ -66,7 +66,7 @@ use axum::{
     middleware,
     routing::{delete, get, patch, post, put},
 };
-use securanet_gateway::{client::StoreClient, contacts::AddressBooks, source::Sources};
+use securanet_gateway::{contacts::AddressBooks, source::Sources, store::client::StoreClient};
 
 pub use error::{ApiError, Problem};
 pub use guard::Peer;

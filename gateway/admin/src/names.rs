@@ -11,13 +11,15 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::StoreClient,
+    mail::{
+        name::{self, NameError},
+        visible::visible,
+    },
     model::{
         Address,
         directory::{Account, Alias, DirectoryAnswer, DirectoryQuery, List, Page},
     },
-    name::{self, NameError},
-    visible::visible,
+    store::client::StoreClient,
 };
 use tokio::sync::Mutex;
 

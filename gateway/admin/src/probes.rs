@@ -13,7 +13,7 @@
 use std::{io, sync::Arc};
 
 use axum::{Router, extract::State, http::StatusCode, routing::get};
-use securanet_gateway::connection::DrainHandle;
+use securanet_gateway::listener::connection::DrainHandle;
 use tokio::net::TcpListener;
 
 use crate::{node::probe, serve::accept_all};

@@ -29,7 +29,6 @@ use axum::{
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Address, Answer, Command, DomainId, DomainName, EmailId, Epoch, Execute, Freshness, GroupId, Query, Reply,
         StoreError, TenantId, UnixMillis,
@@ -38,7 +37,7 @@ use securanet_gateway::{
         directory::{Account, AccountStatus, DirectoryAnswer, DirectoryQuery, DirectoryReply, Domain, Quota},
         request::Topic,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
 };
 use serde_json::{Value, json};
 use tokio::sync::watch;

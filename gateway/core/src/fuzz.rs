@@ -7,10 +7,12 @@ use crate::{
         Index, files,
         vcard::{VCard, Version},
     },
-    line::{Line, LineStream},
+    listener::{
+        line::{Line, LineStream},
+        proxy,
+    },
     login::{self, scram},
-    proxy,
-    srs::Srs,
+    mail::srs::Srs,
 };
 
 /// The PROXY header: following bytes do not change the result, and generated headers are parsed back.

@@ -56,8 +56,8 @@ pub use self::{
     password::{NewAppPassword, Password, PasswordError, make_app_password, make_verifiers},
 };
 use crate::{
-    client::{AccountLocation, StoreClient},
-    connection::{Connection, Stream, TlsInfo},
+    listener::connection::{Connection, Stream, TlsInfo},
+    store::client::{AccountLocation, StoreClient},
 };
 
 /// Timeout for directory queries. After it the client gets a temporary failure.

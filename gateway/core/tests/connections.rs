@@ -10,13 +10,15 @@ use std::{
 };
 
 use securanet_gateway::{
-    connection::{Connection, DrainHandle, Protocol, Refusal, Shutdown},
-    error::SetupError,
-    line::{Line, LineStream, StartTlsError},
-    listener::{ConnectionLimit, Listener, ListenerSettings},
-    proxy,
+    config::error::SetupError,
+    listener::{
+        ConnectionLimit, Listener, ListenerSettings,
+        connection::{Connection, DrainHandle, Protocol, Refusal, Shutdown},
+        line::{Line, LineStream, StartTlsError},
+        proxy,
+        tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
+    },
     store::BoxFuture,
-    tls::{self, CertificateFiles, ClientCertificates, TlsSettings},
 };
 use tempfile::TempDir;
 use tokio::{

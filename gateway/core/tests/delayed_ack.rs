@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use securanet_gateway::{connection::Stream, line::LineStream};
+use securanet_gateway::listener::{connection::Stream, line::LineStream};
 
 const MESSAGES: u32 = 40;
 const MESSAGE_BYTES: usize = 1000;

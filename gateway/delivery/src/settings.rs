@@ -3,7 +3,7 @@
 use std::{net::AddrParseError, path::PathBuf};
 
 use securanet_dns::DnsSettingsError;
-pub(crate) use securanet_gateway::seconds;
+pub(crate) use securanet_gateway::config::seconds;
 
 /// An invalid setting. Each error names the setting and the correction.
 #[derive(Debug, thiserror::Error)]

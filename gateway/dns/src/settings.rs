@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use securanet_gateway::seconds;
+use securanet_gateway::config::seconds;
 use serde::{Deserialize, Serialize};
 
 /// Invalid settings.

@@ -3,7 +3,7 @@
 //! A failed command is not an error here: it gets a tagged NO or BAD ([`crate::response::Tagged`]), and the session
 //! continues. `Display` is the text for the log, [`ImapError::bye_text`] the one for the client.
 
-use securanet_gateway::line::{StartTlsError, StreamError};
+use securanet_gateway::listener::line::{StartTlsError, StreamError};
 
 /// Reason why a connection ends.
 #[derive(Debug, thiserror::Error)]

@@ -28,13 +28,11 @@ mod tests;
 use std::sync::Arc;
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, Protocol, Refusal},
     keyed_semaphore::KeyedSemaphore,
+    listener::connection::{Connection, Protocol, Refusal},
     login::Authenticator,
-    message_list::MessageLists,
     model::AccountId,
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient, message_list::MessageLists},
 };
 use tracing::Instrument as _;
 

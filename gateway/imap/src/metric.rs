@@ -10,7 +10,7 @@
 //! | `securanet_imap_sessions_total` | counter: end | how sessions ended: `logout`, `lost`, `inactive`, `errors`, `drained`, `revoked`, `mailbox_gone`, `tls`, `store` |
 
 use metrics::{Unit, counter, describe_counter};
-use securanet_gateway::line::StreamError;
+use securanet_gateway::listener::line::StreamError;
 
 use crate::{error::ImapError, response::Status};
 

@@ -17,7 +17,7 @@ pub struct ImapSettings {
     /// Maximum time from the connection to the login.
     pub login_timeout: Duration,
     /// Timeout for the next bytes of an announced literal. The session of a client that appends a message without
-    /// making progress ends sooner: [`securanet_gateway::progress`].
+    /// making progress ends sooner: [`securanet_gateway::listener::progress`].
     pub literal_timeout: Duration,
     /// Interval of untagged OK responses during IDLE. They keep middleboxes from closing the connection and detect
     /// clients that are gone.

@@ -1,7 +1,7 @@
 //! The author of a message as its recipient will see it: read by the code that builds IMAP's ENVELOPE. No I/O.
 
 use securanet_gateway::{
-    inspection::{Heading, one_line},
+    mail::inspection::{Heading, one_line},
     model::DomainName,
 };
 use securanet_text::{

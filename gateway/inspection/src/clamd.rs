@@ -5,7 +5,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
 use securanet_gateway::{
-    inspection::{Finding, Rule, one_line},
+    mail::inspection::{Finding, Rule, one_line},
     model::{
         policy::filter::{ENCRYPTED_ARCHIVE, MACROS, MALWARE, PHISHING, SPAM_SIGNATURE, UNWANTED_PROGRAM},
         screening::Action,

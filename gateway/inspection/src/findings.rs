@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use securanet_gateway::{
-    inspection::{Arrival, Finding, Rule, is_within},
+    mail::inspection::{Arrival, Finding, Rule, is_within},
     model::{
         UnixMillis,
         dmarc_report::{Disposition, DmarcCounts, DmarcRow},

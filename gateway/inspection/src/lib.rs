@@ -28,7 +28,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use securanet_dns::Dns;
 use securanet_gateway::{
     clock,
-    inspection::{Arrival, Heading, Inspection, Inspector, Outsider, Report},
+    mail::inspection::{Arrival, Heading, Inspection, Inspector, Outsider, Report},
     model::{
         DomainName, ReversePath,
         dmarc_report::{Disposition, DmarcCounts},

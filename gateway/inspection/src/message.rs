@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use mail_auth::dkim::Canonicalization;
-use securanet_gateway::body_hash::BodyHash;
+use securanet_gateway::mail::body_hash::BodyHash;
 use securanet_text::mime::field::{Line, header_size};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

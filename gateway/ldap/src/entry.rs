@@ -7,11 +7,11 @@ use std::{
 
 use securanet_gateway::{
     contacts::{self, Contact, Kind},
+    mail::name,
     model::{
         Address, UnixMillis,
         source::{ENTRY_NAME_BYTES_MAX, EntryId},
     },
-    name,
 };
 
 use crate::{

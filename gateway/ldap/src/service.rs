@@ -4,7 +4,6 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    client::{StoreClient, request_id},
     contacts::AddressBooks,
     model::{
         Address, SiteName, UnixMillis,
@@ -15,7 +14,10 @@ use securanet_gateway::{
         BindOutcome, FoundUser, KnownSources, LoginEntry, Publication, Response, SourceClient, SourceFault, TestStep,
         UserAccess,
     },
-    store::BoxFuture,
+    store::{
+        BoxFuture,
+        client::{StoreClient, request_id},
+    },
 };
 use tokio::task::{AbortHandle, JoinSet};
 

@@ -13,12 +13,12 @@
 use std::time::Duration;
 
 use securanet_gateway::{
-    client::{AccountLocation, StoreClient, request_id},
     clock,
     model::{
         RequestId, StoreError,
         account::{AccountCommand, AccountRefusal, AccountReply},
     },
+    store::client::{AccountLocation, StoreClient, request_id},
 };
 use tokio::time::Instant;
 

@@ -8,12 +8,13 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, LoginNotifier, Protocol, Refusal, Shutdown},
-    line::{Line, LineStream, StreamError},
+    listener::{
+        connection::{Connection, LoginNotifier, Protocol, Refusal, Shutdown},
+        line::{Line, LineStream, StreamError},
+        tls::TlsSettings,
+    },
     login::{Authenticator, SaslContext},
-    store::BoxFuture,
-    tls::TlsSettings,
+    store::{BoxFuture, client::StoreClient},
 };
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use std::{net::IpAddr, time::Duration};
 
 use quick_cache::sync::Cache;
 use securanet_gateway::{
-    client::StoreClient,
+    mail::name::lookup_form,
     model::{
         Address, Freshness, ReversePath, StoreError,
         directory::Destinations,
@@ -23,8 +23,8 @@ use securanet_gateway::{
         sending::CertificateDigest,
         source::{Admission, EntryId, MailSender, RecipientRule, SourceName},
     },
-    name::lookup_form,
     source::Sources,
+    store::client::StoreClient,
 };
 use tokio::time::Instant;
 

@@ -8,10 +8,9 @@
 use std::time::{Duration, Instant};
 
 use securanet_gateway::{
-    client,
-    local_delivery::{CopyResult, Deferral},
+    mail::local_delivery::{CopyResult, Deferral},
     model::{Address, Command, GroupId, ReversePath, StoreError, TenantId, content::Ingested, limits},
-    store::Executed,
+    store::{Executed, client},
 };
 
 use crate::{

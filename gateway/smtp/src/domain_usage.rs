@@ -4,16 +4,20 @@
 //! quotas are exact, because the state machine checks them. Only domains with a quota are tracked, and the shards are
 //! queried only if there is one. If a shard does not respond, the last totals stay in use.
 
-use std::{collections::HashMap, sync::Arc, sync::OnceLock, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Answer, DomainId, Freshness, GroupId, Query, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery, Page, Quota},
         limits::DIRECTORY_LAG_MILLIS,
         request::Topic,
     },
+    store::client::StoreClient,
 };
 use tokio::{sync::watch, task::AbortHandle};
 

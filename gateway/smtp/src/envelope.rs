@@ -5,8 +5,10 @@
 use std::{collections::HashSet, sync::Arc};
 
 use securanet_gateway::{
-    inspection::Filtering,
-    local_delivery::{self, ForwardedRecipient, quota_account},
+    mail::{
+        inspection::Filtering,
+        local_delivery::{self, ForwardedRecipient, quota_account},
+    },
     model::{
         GroupId, TenantId, UnixMillis,
         directory::LocalRecipient,

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Command, GroupId, ReversePath,
         delivery::{FanOut, FanOutTarget, QueueCommand, QueueQuery},
     },
+    store::client::StoreClient,
 };
 use tokio::time::{sleep, timeout};
 

@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 use securanet_gateway::{
-    client::StoreClient,
-    inspection::{Edits, Filtered, Filtering, Inspection, Report},
+    listener::progress::Progress,
+    mail::inspection::{Edits, Filtered, Filtering, Inspection, Report},
     model::{
         StoreError, TenantId,
         content::{HeaderChange, Ingested},
     },
-    origin::Origin,
-    progress::Progress,
-    store::ContentSink,
+    store::{ContentSink, client::StoreClient, origin::Origin},
 };
 use tokio::time::{Instant, timeout, timeout_at};
 

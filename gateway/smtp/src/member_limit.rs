@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use securanet_gateway::{model::limits::GROUP_MEMBERS_MAX, origin::Origin};
+use securanet_gateway::{model::limits::GROUP_MEMBERS_MAX, store::origin::Origin};
 
 use crate::grammar::Reply;
 

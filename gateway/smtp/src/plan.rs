@@ -1,6 +1,6 @@
 //! Plans the store commands that deliver one message, and maps the store's replies to recipients.
 //!
-//! Copies for accounts are planned by [`securanet_gateway::local_delivery`]; the client gets 250 after one commit.
+//! Copies for accounts are planned by [`securanet_gateway::mail::local_delivery`]; the client gets 250 after one commit.
 //!
 //! If there are remote recipients ([`remote`]), everything becomes one Accept command in the submitter's group, or in
 //! that of the first forwarding address: the queue accepts remote and local copies together or not at all. A message
@@ -20,7 +20,7 @@ mod sent;
 use std::collections::HashSet;
 
 use securanet_gateway::{
-    local_delivery::{Copies, CopyResult, Request, Source},
+    mail::local_delivery::{Copies, CopyResult, Request, Source},
     model::{AccountId, Address, StoreError, TenantId, content::Ingested, outbound::Acceptance},
     store::Executed,
 };

@@ -13,18 +13,20 @@
 //! | address that expands to too many recipients, or is nested too deeply | 451 4.3.5 |
 //! | store unavailable | 451 4.3.0 |
 //!
-//! The rules for role addresses, quotas and forwarding are those of [`securanet_gateway::local_delivery`]. `postmaster`
+//! The rules for role addresses, quotas and forwarding are those of [`securanet_gateway::mail::local_delivery`]. `postmaster`
 //! is also accepted without a domain. A bounce to an SRS address goes back to the original sender.
 //! [`crate::coexistence`] has the replies for addresses that a source manages.
 
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::{AccountLocation, StoreClient},
     clock,
-    local_delivery::{
-        ForwardedRecipient, Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy, quota_account,
-        sender_to_look_up,
+    mail::{
+        local_delivery::{
+            ForwardedRecipient, Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy,
+            quota_account, sender_to_look_up,
+        },
+        srs::Srs,
     },
     model::{
         Address, GroupId, LiteralAddress, RecipientAddress, ReversePath, StoreError, TenantId,
@@ -37,7 +39,7 @@ use securanet_gateway::{
         policy::Scope,
         request::Topic,
     },
-    srs::Srs,
+    store::client::{AccountLocation, StoreClient},
 };
 use tokio::sync::OnceCell;
 

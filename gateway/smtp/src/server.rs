@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, Protocol, Refusal},
     contacts::collect::Collector,
-    inspection::{Filters, Inspector},
+    listener::connection::{Connection, Protocol, Refusal},
     login::Authenticator,
+    mail::inspection::{Filters, Inspector},
     protection::Protection,
     source::Sources,
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient},
 };
 
 use crate::{

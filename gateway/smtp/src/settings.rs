@@ -33,7 +33,7 @@ pub struct SmtpSettings {
     /// Timeout for the next command (RFC 5321 4.5.3.2.7 recommends 5 minutes, the default).
     pub command_timeout: Duration,
     /// Maximum timeout for more message data (default 5 minutes). A client that makes no progress is disconnected
-    /// sooner: [`securanet_gateway::progress`].
+    /// sooner: [`securanet_gateway::listener::progress`].
     pub data_timeout: Duration,
     /// Timeout for a whole message. Default 2 hours, enough for 50 MiB at 60 kbit/s.
     pub message_timeout: Duration,

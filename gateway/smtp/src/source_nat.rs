@@ -10,11 +10,11 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         DomainName, ReversePath,
         directory::{DirectoryAnswer, DirectoryQuery},
     },
+    store::client::StoreClient,
 };
 use tokio::time::{Instant, timeout};
 

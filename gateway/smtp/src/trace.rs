@@ -1,14 +1,14 @@
 //! The Received header field, which is added to every message. Return-Path and Delivered-To are per recipient: see
-//! [`securanet_gateway::local_delivery`].
+//! [`securanet_gateway::mail::local_delivery`].
 //!
 //! Values that a client controls were parsed before (a [`ClientName`], a path) and cannot contain a line break. A
 //! client's name that is no valid host is recorded in a comment.
 
 use std::{io::Write, net::IpAddr};
 
-pub(crate) use securanet_gateway::notice::date_time;
+pub(crate) use securanet_gateway::mail::notice::date_time;
 use securanet_gateway::{
-    connection::TlsInfo,
+    listener::connection::TlsInfo,
     model::{DomainName, HostLiteral, UnixMillis},
 };
 

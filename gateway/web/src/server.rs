@@ -13,7 +13,7 @@ use hyper::{
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::sign::CertifiedKey;
 use securanet_gateway::{
-    connection::{Connection, LoginNotifier, Protocol, Refusal},
+    listener::connection::{Connection, LoginNotifier, Protocol, Refusal},
     login::{Authenticator, SaslContext},
     store::BoxFuture,
 };

@@ -2,10 +2,9 @@
 //! links.
 
 use securanet_gateway::{
-    client::StoreClient,
+    mail::unsubscribe::{PATH, Tokens},
     model::{StoreError, directory::DirectoryReply, protection::ProtectionCommand},
-    store::BoxFuture,
-    unsubscribe::{PATH, Tokens},
+    store::{BoxFuture, client::StoreClient},
 };
 
 use crate::{Method, Request, Response, Route, Service, StatusCode, escape};

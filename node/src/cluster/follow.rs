@@ -3,15 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         directory::{DirectoryAnswer, DirectoryQuery},
         nodes::{Node, NodeState},
         request::Topic,
     },
-    remote::RemoteStore,
-    store::Store,
+    store::{Store, client::StoreClient, remote::RemoteStore},
 };
 use tokio::time::timeout;
 

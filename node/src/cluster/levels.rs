@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use securanet_gateway::{
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         Answer, Freshness, GroupId, Query, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},

@@ -17,8 +17,8 @@ use aws_lc_rs::rand;
 use parking_lot::Mutex;
 use securanet_gateway::{
     clock,
-    connection::Shutdown,
     link::{self, Bounds, ClusterId, Credentials, Identity, Link, Served},
+    listener::connection::Shutdown,
     model::{
         Answer, Freshness, GroupId, NodeName, Query, StoreError,
         directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},

@@ -9,8 +9,8 @@ use std::{sync::Arc, time::Duration};
 use anyhow::bail;
 use rcgen::KeyPair;
 use securanet_gateway::{
-    connection::Shutdown,
     link::{Credentials, ExpectedPeer, Identity, Link, Pings},
+    listener::connection::Shutdown,
     model::directory::{DirectoryAnswer, DirectoryQuery},
 };
 use securanet_raft::Groups;

@@ -5,14 +5,13 @@ mod enrol;
 use std::sync::{Arc, OnceLock};
 
 use securanet_gateway::{
-    client::StoreClient,
     link::{ClusterId, Identity, NodeName, PeerInfo, level_of, sha256},
     model::{
         directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
         level::Level,
         nodes::{Authority, Node, NodeFacts, NodeState},
     },
-    store::Store,
+    store::{Store, client::StoreClient},
 };
 use securanet_raft::Groups;
 use securanet_wire::enrolment::{

@@ -6,9 +6,9 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::StoreClient,
     link::Identity,
     model::{GroupId, NodeName, UnixMillis, lifecycle::LifecycleCommand},
+    store::client::StoreClient,
 };
 use tokio::time::{sleep, timeout};
 

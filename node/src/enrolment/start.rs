@@ -9,8 +9,8 @@ use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::join_all;
 use jiff::Timestamp;
 use securanet_gateway::{
-    connection::DrainHandle,
     link::{Introduction, connect_to_join, connect_unverified, secret_id},
+    listener::connection::DrainHandle,
 };
 use securanet_wire::enrolment::{
     MESSAGE_BYTES_MAX, Welcome, join_to_wire, joined_from_wire,

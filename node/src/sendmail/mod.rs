@@ -178,7 +178,7 @@ fn submit(options: &Options) -> Result<(), (Exit, String)> {
         recipients: resolved,
         message,
         date: jiff::Zoned::now().strftime("%a, %d %b %Y %H:%M:%S %z").to_string(),
-        id: securanet_gateway::client::request_id().to_string(),
+        id: securanet_gateway::store::client::request_id().to_string(),
     };
     let socket = socket();
     with_patience(&socket, || submission.attempt(&socket))

@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use securanet_delivery::{dns::Dns, verify::Verifier};
 use securanet_gateway::{
-    connection::Shutdown,
     contacts::AddressBooks,
+    listener::connection::Shutdown,
     model::Address,
     source::{KnownSources, RecipientVerifier, Sources},
     store::BoxFuture,

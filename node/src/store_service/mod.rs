@@ -15,7 +15,7 @@ mod watching;
 use std::{pin::Pin, sync::Arc};
 
 use futures::Stream;
-use securanet_gateway::{connection::Shutdown, store::Store};
+use securanet_gateway::{listener::connection::Shutdown, store::Store};
 use securanet_wire::{
     COMMANDS_SIZE_BYTES_MAX, WireError, answer_to_wire, execute_from_wire, outcome_to_wire,
     proto::{

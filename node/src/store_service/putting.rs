@@ -6,8 +6,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{Stream, stream};
 use securanet_gateway::{
     model::{StoreError, content::Ingested},
-    origin::Origin,
-    store::{ContentSink, Store},
+    store::{ContentSink, Store, origin::Origin},
 };
 use securanet_wire::{
     content::{self, PutAnswer, PutStep},

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, stream};
 use securanet_gateway::{
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::StoreError,
     store::{Content, Store},
 };

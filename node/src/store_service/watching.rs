@@ -8,7 +8,7 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use securanet_gateway::{
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{StoreError, level::Levels, request::Topic},
     store::Store,
 };

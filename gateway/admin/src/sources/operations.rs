@@ -2,9 +2,9 @@
 
 use axum::{Json, extract::State};
 use securanet_gateway::{
-    client::request_id,
     model::{Address, DomainName, Freshness, source::SourceCommand},
     source::TestStep,
+    store::client::request_id,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use securanet_gateway::{
-    client::StoreClient,
     clock,
     model::{
         Freshness, StoreError, UnixMillis,
         source::{ProblemSubject, SourceName, SourceState},
     },
+    store::client::StoreClient,
 };
 
 /// The status must also work while the directory group does not.

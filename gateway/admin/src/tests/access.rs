@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use securanet_gateway::connection::DrainHandle;
+use securanet_gateway::listener::connection::DrainHandle;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -1,6 +1,6 @@
 //! Limits on the resources that a client of the admin port can use: memory for bodies, and connections.
 
-use securanet_gateway::connection::DrainHandle;
+use securanet_gateway::listener::connection::DrainHandle;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket, TcpStream},

@@ -2,11 +2,11 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use securanet_gateway::{
+    mail::signing::SigningKey,
     model::{
         directory::DirectoryCommand,
         dkim::{DkimAlgorithm, DkimKey, DkimState, PrivateKey},
     },
-    signing::SigningKey,
 };
 
 use super::*;

@@ -7,7 +7,7 @@ use securanet_model::{
     policy::Scope,
 };
 
-use crate::client::StoreClient;
+use crate::store::client::StoreClient;
 
 /// The visible part of the company address list.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -18,8 +18,8 @@ use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
 
 use super::{BookCopy, Position};
 use crate::{
-    client::{AccountLocation, StoreClient, unexpected},
     metric,
+    store::client::{AccountLocation, StoreClient, unexpected},
 };
 
 /// Memory of the copies of personal books. The books of the company stay in memory besides.

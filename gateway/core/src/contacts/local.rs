@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name, source_prefix, vcard::VCard,
 };
-use crate::client::{StoreClient, unexpected};
+use crate::store::client::{StoreClient, unexpected};
 
 /// Changes within this time are handled together.
 const PAUSE: Duration = Duration::from_millis(500);

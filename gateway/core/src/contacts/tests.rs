@@ -14,7 +14,7 @@ use super::{
     vcard::{VCard, Version},
     *,
 };
-use crate::{client::StoreClient, test_shards::Shards};
+use crate::store::{client::StoreClient, test_shards::Shards};
 
 fn convert(lines: &str, from: &str, to: Version) -> String {
     let text = format!("BEGIN:VCARD\r\nVERSION:{from}\r\n{}\r\nEND:VCARD\r\n", lines.replace('|', "\r\n"));

@@ -22,10 +22,10 @@ use securanet_model::{
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    client::StoreClient,
     keyed_semaphore::KeyedSemaphore,
     metric,
     source::{Sources, UserAccess},
+    store::client::StoreClient,
 };
 
 /// Time from one round of a source to the next. With two hung servers before the one that responds, and some seconds for

@@ -36,10 +36,10 @@ use super::{
     throttle::{Attempt, Subject, Throttle},
 };
 use crate::{
-    client::{AccountLocation, StoreClient},
     metric,
     protection::{Familiarity, Protection},
     source::Sources,
+    store::client::{AccountLocation, StoreClient},
 };
 
 /// Wrong passwords that are remembered, as keyed hashes; about 10 MB.

@@ -25,11 +25,11 @@ use super::{
     password::PASSWORD_BYTES_MAX,
 };
 use crate::{
-    client::request_id,
     clock,
     keyed_semaphore::KeyedSemaphore,
     metric,
     source::{BindOutcome, LoginEntry, Sources, UserAccess},
+    store::client::request_id,
 };
 
 /// Wrong passwords that are remembered, about 10 MB.

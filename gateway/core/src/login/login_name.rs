@@ -2,7 +2,7 @@
 
 use securanet_model::Address;
 
-use crate::name;
+use crate::mail::name;
 
 /// Maximum length of a login name in bytes: local part, `@`, domain.
 pub(super) const NAME_BYTES_MAX: usize = 320;

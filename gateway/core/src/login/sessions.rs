@@ -30,7 +30,7 @@ use tokio::{
 
 use self::sweep::Sweep;
 use super::credential_cache::CredentialCache;
-use crate::{client::StoreClient, metric};
+use crate::{metric, store::client::StoreClient};
 
 /// Changes within this time are handled together.
 const BATCH_DELAY: Duration = Duration::from_millis(100);

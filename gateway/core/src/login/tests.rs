@@ -26,10 +26,7 @@ use securanet_model::{
 use tokio::{sync::watch, time::Instant};
 
 use super::*;
-use crate::{
-    client::StoreClient,
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
-};
+use crate::store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient};
 
 const PEER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 const ELSEWHERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 1));

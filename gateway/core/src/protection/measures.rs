@@ -15,9 +15,10 @@ use securanet_model::{
 };
 
 use crate::{
-    client::{StoreClient, unexpected},
-    clock, metric,
-    notice::Notice,
+    clock,
+    mail::notice::Notice,
+    metric,
+    store::client::{StoreClient, unexpected},
 };
 
 /// Recipients of one command.
@@ -208,7 +209,7 @@ async fn visit_shard(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_shards::Shards;
+    use crate::store::test_shards::Shards;
 
     #[tokio::test(start_paused = true)]
     async fn hold_needs_only_the_shard_of_the_account() {

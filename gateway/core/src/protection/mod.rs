@@ -42,7 +42,7 @@ use self::{
     records::Recorder,
     settings::SettingsCache,
 };
-use crate::{client::StoreClient, clock};
+use crate::{clock, store::client::StoreClient};
 
 /// How long a client waits for this gateway's next share of a limit: a few exchanges.
 const SHARE_PATIENCE: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@ use securanet_model::{
     screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply},
 };
 
-use crate::client::{StoreClient, unexpected};
+use crate::store::client::{StoreClient, unexpected};
 
 impl StoreClient {
     /// Whether all stores know counters, bans and restrictions.

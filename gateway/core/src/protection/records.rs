@@ -8,7 +8,7 @@ use securanet_model::screening::{GROUP, ROWS_MAX, Record, ScreeningCommand};
 use tokio::{sync::Notify, time::sleep};
 
 use super::Protection;
-use crate::{client::StoreClient, metric};
+use crate::{metric, store::client::StoreClient};
 
 const WAITING_MAX: usize = 10_000;
 /// Pause after a command, so that a flood of spam causes few of them; and after a failure.

@@ -24,7 +24,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::client::{StoreClient, unexpected};
+use crate::store::client::{StoreClient, unexpected};
 
 /// A copy is read again when it is used after this time, in case the notification was late, or the query has failed.
 const AGE_MAX: Duration = Duration::from_secs(10);

@@ -13,8 +13,8 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Protection;
 use crate::{
-    client::{request_id, unexpected},
     clock,
+    store::client::{request_id, unexpected},
 };
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);

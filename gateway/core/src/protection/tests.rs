@@ -21,7 +21,10 @@ use super::{
     counters::{Counters, Room},
     sharing::Position,
 };
-use crate::{client::StoreClient, clock, test_shards::Shards};
+use crate::{
+    clock,
+    store::{client::StoreClient, test_shards::Shards},
+};
 
 #[test]
 fn gateways_together_exceed_a_limit_by_a_tenth_at_most() {

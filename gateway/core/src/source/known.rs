@@ -12,7 +12,7 @@ use securanet_model::{
 };
 use tokio::sync::{Mutex, watch};
 
-use crate::client::StoreClient;
+use crate::store::client::StoreClient;
 
 /// Pause before the sources are read again after an error, and while the cluster is being upgraded.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use securanet_model::{
     },
 };
 
-use crate::client::{StoreClient, unexpected};
+use crate::store::client::{StoreClient, unexpected};
 
 const NEAR: Freshness = Freshness::Within(DIRECTORY_LAG_MILLIS);
 

@@ -1,7 +1,7 @@
 //! The ARC set of a forwarded message (RFC 8617 5.1): the results of our checks at its receipt, a signature of the message,
 //! and a seal over the whole chain.
 
-use securanet_gateway::signing::KeyError;
+use securanet_gateway::mail::signing::KeyError;
 
 use super::{
     canonical,

@@ -1,7 +1,7 @@
 //! Fuzz target for DKIM canonicalization of header fields and bodies.
 
 use aws_lc_rs::digest;
-use securanet_gateway::body_hash::BodyHash;
+use securanet_gateway::mail::body_hash::BodyHash;
 
 use super::{
     canonical,

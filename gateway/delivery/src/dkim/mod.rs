@@ -17,9 +17,8 @@ use std::sync::Arc;
 
 use memchr::memmem;
 use securanet_gateway::{
-    body_hash::BodyHash,
+    mail::{body_hash::BodyHash, signing::KeyError},
     model::{DomainName, StoreError},
-    signing::KeyError,
 };
 
 use self::{header::fields, signature::Signing};

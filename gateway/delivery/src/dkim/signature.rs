@@ -6,8 +6,8 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use securanet_gateway::{
+    mail::signing::{KeyError, SigningKey},
     model::{DomainName, dkim::Selector},
-    signing::{KeyError, SigningKey},
 };
 
 use super::{canonical, header::Field};

@@ -12,7 +12,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    client::StoreClient,
+    mail::signing::SigningKey,
     model::{
         DomainName, ReversePath, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
@@ -20,8 +20,7 @@ use securanet_gateway::{
         outbound::{ItemView, Origin},
         request::Topic,
     },
-    signing::SigningKey,
-    store::Content,
+    store::{Content, client::StoreClient},
 };
 use tokio::sync::watch;
 

@@ -18,7 +18,7 @@ use mail_auth::{
     common::{cache::NoCache, parse::TxtRecordParser, verify::DomainKey as PublishedKey},
 };
 use securanet_gateway::{
-    client::StoreClient,
+    mail::signing::SigningKey,
     model::{
         AccountId, Address, Answer, DomainName, EmailId, Execute, Freshness, GroupId, Query, ReversePath, StoreError,
         TenantId, UnixMillis,
@@ -28,8 +28,7 @@ use securanet_gateway::{
         outbound::{EnvelopeOptions, ItemView, Origin},
         request::Topic,
     },
-    signing::SigningKey,
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
 };
 use tokio::sync::watch;
 

@@ -10,7 +10,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName},
     server::ParsedCertificate,
 };
-use securanet_gateway::handshake::CertificateKey;
+use securanet_gateway::listener::handshake::CertificateKey;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::verifier::{Presented, Rule, for_any, parse};

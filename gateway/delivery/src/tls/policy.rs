@@ -7,11 +7,11 @@
 use std::{path::Path, sync::Arc};
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         DomainName,
         tls_report::{TlsPolicyKind, TlsResult},
     },
+    store::client::StoreClient,
 };
 use serde::{Deserialize, Serialize};
 

@@ -13,7 +13,7 @@ use rustls::{
     crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
-use securanet_gateway::handshake::{HandshakeSignatures, RSA_BITS_MIN, RSA_BITS_MIN_OF_LIBRARY};
+use securanet_gateway::listener::handshake::{HandshakeSignatures, RSA_BITS_MIN, RSA_BITS_MIN_OF_LIBRARY};
 
 /// The certificates that a server presents.
 pub(super) struct Presented<'a> {

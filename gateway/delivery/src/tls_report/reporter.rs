@@ -12,9 +12,8 @@ use flate2::{Compression, write::GzEncoder};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use securanet_gateway::{
-    client::StoreClient,
     clock,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         Address, Command, DomainName, GroupId, Reply, ReversePath, StoreError, TenantId, UnixMillis,
         directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
@@ -25,6 +24,7 @@ use securanet_gateway::{
         request::Topic,
         tls_report::{TLS_COMMAND_DOMAINS_MAX, TlsCounts, TlsReport},
     },
+    store::client::StoreClient,
 };
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 

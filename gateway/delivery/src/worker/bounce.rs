@@ -9,7 +9,10 @@
 //! that is [`Unwanted`] causes no DSN.
 
 use securanet_gateway::{
-    local_delivery::{Copies, Lookup, Recipient, Source, destination_of, origin_of},
+    mail::{
+        local_delivery::{Copies, Lookup, Recipient, Source, destination_of, origin_of},
+        srs::Srs,
+    },
     model::{
         Address, ReversePath, StoreError, TenantId, UnixMillis,
         content::{Ingested, NewMessage},
@@ -21,7 +24,6 @@ use securanet_gateway::{
         },
         policy::Scope,
     },
-    srs::Srs,
     store::Content,
 };
 

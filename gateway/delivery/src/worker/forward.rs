@@ -3,7 +3,10 @@
 //! Each forwarded message has a key of the recipient's place in the queue, so a repeated attempt is accepted only once.
 
 use securanet_gateway::{
-    local_delivery::{ForwardedRecipient, LoopCheck, forwarded_options, forwarding_key, sender_to_look_up},
+    mail::{
+        local_delivery::{ForwardedRecipient, LoopCheck, forwarded_options, forwarding_key, sender_to_look_up},
+        srs::Srs,
+    },
     model::{
         Command, Reply, StoreError,
         content::Ingested,
@@ -11,7 +14,6 @@ use securanet_gateway::{
         limits::RECIPIENTS_MAX,
         outbound::{Acceptance, Origin, Outbound, OutboundCommand, OutboundReply, Taken},
     },
-    srs::Srs,
 };
 
 use super::{

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use securanet_gateway::{connection::Shutdown, model::outbound::RecipientId};
+use securanet_gateway::{listener::connection::Shutdown, model::outbound::RecipientId};
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,

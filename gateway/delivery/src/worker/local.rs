@@ -13,7 +13,7 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    local_delivery::{
+    mail::local_delivery::{
         Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_over_quota_permanent,
         is_role, over_quota_policy, quota_account,
     },

@@ -57,16 +57,15 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    client::StoreClient,
     clock,
-    connection::Shutdown,
+    listener::connection::Shutdown,
     model::{
         GroupId, UnixMillis,
         directory::{DirectoryAnswer, DirectoryQuery},
         outbound::{ItemView, Origin, Taken, WorkerId},
     },
     protection::Protection,
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient},
 };
 use tokio::{
     sync::{Notify, mpsc, watch},

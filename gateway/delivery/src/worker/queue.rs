@@ -12,7 +12,6 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Answer, Command, Epoch, Freshness, GroupId, Query, Reply, StoreError, Token, UnixMillis, limits,
         outbound::{
@@ -20,6 +19,7 @@ use securanet_gateway::{
             OutboundReply, RecipientId, Taken, Timer, WorkerId,
         },
     },
+    store::client::StoreClient,
 };
 use tokio::time::{sleep, timeout};
 

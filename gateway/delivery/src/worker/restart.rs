@@ -6,7 +6,7 @@
 use std::{any::Any, panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt;
-use securanet_gateway::{connection::Shutdown, model::GroupId};
+use securanet_gateway::{listener::connection::Shutdown, model::GroupId};
 use tokio::time::{Instant, sleep};
 
 use crate::metric;

@@ -8,7 +8,6 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         AccountId, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
@@ -16,6 +15,7 @@ use securanet_gateway::{
         policy::{Scope, seconds_of},
         request::Topic,
     },
+    store::client::StoreClient,
 };
 use tokio::{sync::watch, time::Instant};
 

@@ -16,8 +16,7 @@ mod waiting;
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::DrainHandle,
+    listener::connection::DrainHandle,
     model::{
         AccountId, Address, Answer, Freshness, GroupId, Query, RecipientAddress, ReversePath,
         delivery::{QueueAnswer, QueueQuery},
@@ -28,7 +27,7 @@ use securanet_gateway::{
             State,
         },
     },
-    store::Store,
+    store::{Store, client::StoreClient},
 };
 use tokio::{
     task::JoinHandle,

@@ -2,12 +2,12 @@
 //! the list's owner.
 
 use securanet_gateway::{
+    mail::unsubscribe::{PATH, Tokens},
     model::{
         Address, Freshness, StoreError,
         outbound::{Origin, ROUTE_PREFIX, Taken},
         protection::{ProtectionAnswer, ProtectionQuery},
     },
-    unsubscribe::{PATH, Tokens},
 };
 
 use super::Core;

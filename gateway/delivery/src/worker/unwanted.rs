@@ -7,8 +7,10 @@ use std::{
 };
 
 use securanet_gateway::{
-    inspection::one_line,
-    local_delivery::{SPAM_FIELD, forwarding_key},
+    mail::{
+        inspection::one_line,
+        local_delivery::{SPAM_FIELD, forwarding_key},
+    },
     model::{
         StoreError, TenantId,
         directory::{DirectoryQuery, Resolution},

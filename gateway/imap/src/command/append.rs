@@ -10,13 +10,12 @@
 
 use securanet_gateway::{
     clock,
-    line_endings::LineEndings,
+    mail::line_endings::LineEndings,
     model::{
         MailboxId, UnixMillis,
         account::{AccountCommand, AccountRefusal, AccountReply, AppendMessage},
     },
-    origin::Origin,
-    store::ContentSink,
+    store::{ContentSink, origin::Origin},
 };
 
 use super::copy::try_create;

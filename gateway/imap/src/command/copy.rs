@@ -7,7 +7,7 @@ use securanet_gateway::{
         level::Level,
         limits::MESSAGES_PER_REQUEST_MAX,
     },
-    steps::{MESSAGES_PER_STEP, Steps},
+    store::steps::{MESSAGES_PER_STEP, Steps},
 };
 
 use super::progress::Progress;

@@ -5,7 +5,7 @@
 
 use securanet_gateway::{
     model::account::{AccountCommand, AccountReply},
-    steps::{MESSAGES_PER_STEP, Steps},
+    store::steps::{MESSAGES_PER_STEP, Steps},
 };
 
 use super::progress::Progress;

@@ -1,11 +1,11 @@
 //! SELECT and EXAMINE (RFC 9051 6.3.2 and 6.3.3, RFC 7162 3.2.5, RFC 8474 4.1).
 
 use securanet_gateway::{
-    message_list::{MessageList, MessageLists},
     model::{
         MailboxName, ModSeq,
         account::{MailboxInfo, MessageState, UidSet},
     },
+    store::message_list::{MessageList, MessageLists},
 };
 
 use crate::{

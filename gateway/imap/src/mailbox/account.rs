@@ -1,9 +1,7 @@
 //! Queries and changes of a session's account, with refusals as IMAP responses.
 
 use securanet_gateway::{
-    client::StoreClient,
     login::Login,
-    message_list::OpenError,
     model::{
         AccountId, MailboxId, MailboxName, ModSeq, StoreError, TenantId,
         account::{
@@ -12,7 +10,7 @@ use securanet_gateway::{
         },
         level::Level,
     },
-    steps::Steps,
+    store::{client::StoreClient, message_list::OpenError, steps::Steps},
 };
 
 use crate::response::CommandError;

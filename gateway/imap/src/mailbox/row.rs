@@ -1,13 +1,13 @@
 //! Rows of messages with the data that FETCH and SEARCH need, read page by page without opening the messages.
 
 use securanet_gateway::{
-    message_list::{Entry, MessageList, MessageLists, Version},
     model::{
         Flags, MailboxId, ModSeq, ThreadId, UnixMillis,
         account::{Message, MessageState, UidSet},
         record::{self, RecordError},
         summary::{Envelope, Summary},
     },
+    store::message_list::{Entry, MessageList, MessageLists, Version},
 };
 
 use super::{Account, Selection, View};

@@ -5,8 +5,8 @@
 //! selected the mailbox, so the store does not have them either.
 
 use securanet_gateway::{
-    message_list::UidList,
     model::{Uid, account::UidSet},
+    store::message_list::UidList,
 };
 
 /// Maximum number of UID ranges in a query to the store, which limits its size.

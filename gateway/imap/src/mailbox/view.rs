@@ -7,11 +7,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use securanet_gateway::{
-    message_list::{MessageLists, UidList, Version},
     model::{
         Flags, Keyword, MailboxId, MailboxName, ModSeq, Uid, UidValidity,
         account::{Changes, MailboxInfo, MessageState, UidSet},
     },
+    store::message_list::{MessageLists, UidList, Version},
 };
 
 use super::{Account, Recents, Selection, selection::uid_set};

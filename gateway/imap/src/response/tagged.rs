@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use securanet_gateway::{
-    line::StreamError,
+    listener::line::StreamError,
     model::{
         StoreError,
         account::AccountRefusal,

@@ -9,11 +9,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use securanet_gateway::{
-    connection::{Connection, LoginNotifier, Shutdown},
-    line::StreamError,
+    listener::{
+        connection::{Connection, LoginNotifier, Shutdown},
+        line::StreamError,
+        progress::Progress,
+        tls::TlsSettings,
+    },
     login::{Login, SaslContext},
-    progress::Progress,
-    tls::TlsSettings,
 };
 use tokio::time::Instant;
 

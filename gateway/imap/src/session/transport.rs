@@ -13,7 +13,7 @@ use std::{
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
-use securanet_gateway::connection::{Stream, TlsInfo};
+use securanet_gateway::listener::connection::{Stream, TlsInfo};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Compressed bytes read at a time.

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use securanet_gateway::{
+use securanet_gateway::listener::{
     connection::{Stream, TlsInfo},
     line::{Line, LineStream, StartTlsError, StreamError},
     tls::TlsSettings,

@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, DrainHandle, Protocol as _, Shutdown},
+    listener::{
+        connection::{Connection, DrainHandle, Protocol as _, Shutdown},
+        tls::TlsSettings,
+    },
     login::{Authenticator, LoginSettings},
-    tls::TlsSettings,
+    store::client::StoreClient,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use securanet_gateway::tls::{CertificateFiles, ClientCertificates, TlsSettings};
+use securanet_gateway::listener::tls::{CertificateFiles, ClientCertificates, TlsSettings};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{

@@ -12,7 +12,7 @@ use mail_auth::{
     },
     dkim::{Canonicalization, DkimError, Signature},
 };
-use securanet_gateway::{inspection::is_within, model::DomainName};
+use securanet_gateway::{mail::inspection::is_within, model::DomainName};
 
 use super::{
     dmarc::may_align,

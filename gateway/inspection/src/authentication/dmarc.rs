@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    inspection::is_within,
+    mail::inspection::is_within,
     model::{DomainName, dmarc_report::Disposition},
 };
 

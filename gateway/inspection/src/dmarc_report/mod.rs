@@ -10,10 +10,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use securanet_gateway::{
-    client::{StoreClient, request_id},
     clock,
-    connection::Shutdown,
-    inspection::is_within,
+    listener::connection::Shutdown,
+    mail::{inspection::is_within, notice},
     model::{
         Address, DomainName, Freshness, GroupId, StoreError, TenantId,
         directory::DirectoryReply,
@@ -21,7 +20,7 @@ use securanet_gateway::{
         outbound::Acceptance,
         protection::{ProtectionAnswer, ProtectionCommand, ProtectionQuery},
     },
-    notice,
+    store::client::{StoreClient, request_id},
 };
 use tokio::time::{sleep, timeout};
 

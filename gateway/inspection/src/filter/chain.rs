@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use securanet_gateway::{
-    inspection::{Edits, EnvelopeChange},
+    mail::inspection::{Edits, EnvelopeChange},
     model::content::{HEADER_CHANGES_BYTES_MAX, HeaderChange},
 };
 use securanet_text::mime::field;

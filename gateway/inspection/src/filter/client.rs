@@ -6,7 +6,7 @@ use std::{
 };
 
 use securanet_dns::Dns;
-use securanet_gateway::{inspection::Opening, model::ReversePath};
+use securanet_gateway::{mail::inspection::Opening, model::ReversePath};
 use securanet_text::mime::field;
 use tokio::{sync::OnceCell, time::Instant};
 

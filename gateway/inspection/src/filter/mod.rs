@@ -18,10 +18,10 @@ use std::{net::IpAddr, sync::Arc};
 use futures::future::join_all;
 use securanet_dns::Dns;
 use securanet_gateway::{
-    client::StoreClient,
-    inspection::{Circumstances, Filtering, Filters, Finding, Opening, Stage},
     keyed_semaphore::KeyedSemaphore,
+    mail::inspection::{Circumstances, Filtering, Filters, Finding, Opening, Stage},
     model::{content::HeaderChange, sending::Network},
+    store::client::StoreClient,
 };
 use tokio::sync::Semaphore;
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    inspection::{Edits, Finding, RefusedRecipient, Rule, Stage, one_line},
+    mail::inspection::{Edits, Finding, RefusedRecipient, Rule, Stage, one_line},
     model::screening::Action,
 };
 use tokio::{

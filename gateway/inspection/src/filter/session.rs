@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use securanet_gateway::{
-    inspection::{Circumstances, Edits, Filtered, Filtering, Finding, RefusedRecipient, Rule, Stage},
+    mail::inspection::{Circumstances, Edits, Filtered, Filtering, Finding, RefusedRecipient, Rule, Stage},
     model::screening::Action,
     store::BoxFuture,
 };

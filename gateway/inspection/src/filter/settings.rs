@@ -43,7 +43,7 @@ pub struct FilterSettings {
     /// Its address: `host:port`, or the absolute path of a Unix socket.
     pub address: String,
     /// Seconds to wait for it at each step, at most 60. Default 30.
-    #[serde(default = "default_timeout", with = "securanet_gateway::seconds")]
+    #[serde(default = "default_timeout", with = "securanet_gateway::config::seconds")]
     pub timeout: Duration,
     /// What happens to mail that it has not checked. Default: `accept` for rspamd, else `defer`.
     pub when_unavailable: Option<WhenUnavailable>,

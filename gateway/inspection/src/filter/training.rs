@@ -3,14 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
     clock,
     model::{
         Freshness, GroupId, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
         screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply, Training},
     },
-    store::Content,
+    store::{Content, client::StoreClient},
 };
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! The values of macros, under the names of Sendmail and Postfix. A macro without a value is not sent. No I/O.
 
-use securanet_gateway::inspection::{RefusedRecipient, Stage};
+use securanet_gateway::mail::inspection::{RefusedRecipient, Stage};
 
 use crate::filter::Transaction;
 

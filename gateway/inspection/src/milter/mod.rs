@@ -12,7 +12,7 @@ pub(crate) mod requests;
 use std::{io, time::Duration};
 
 use securanet_gateway::{
-    inspection::{Finding, RefusedRecipient, Rule, Stage},
+    mail::inspection::{Finding, RefusedRecipient, Rule, Stage},
     model::{content::HeaderChange, screening::Action},
 };
 use tokio::{

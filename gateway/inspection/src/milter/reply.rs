@@ -1,7 +1,7 @@
 //! The replies of a milter. No I/O.
 
 use securanet_gateway::{
-    inspection::{EnvelopeChange, one_line},
+    mail::inspection::{EnvelopeChange, one_line},
     model::{content::HeaderChange, screening::Action},
 };
 

@@ -1,7 +1,7 @@
 //! Collects the changes that a milter requests at the end of a message, within their limits. No I/O.
 
 use securanet_gateway::{
-    inspection::EnvelopeChange,
+    mail::inspection::EnvelopeChange,
     model::content::{HEADER_CHANGES_BYTES_MAX, HeaderChange},
 };
 

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::{Request, StatusCode, body::Frame, client::conn::http1, header::HeaderValue};
 use hyper_util::rt::TokioIo;
 use securanet_gateway::{
-    inspection::{Finding, Rule, Stage, one_line},
+    mail::inspection::{Finding, Rule, Stage, one_line},
     model::screening::Action,
     store::Content,
 };

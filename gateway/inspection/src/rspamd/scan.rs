@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use securanet_gateway::{
-    inspection::{Finding, Rule, one_line},
+    mail::inspection::{Finding, Rule, one_line},
     model::screening::Action,
 };
 use serde::Deserialize;

@@ -242,5 +242,5 @@ fn is_name(name: &str) -> bool {
 }
 
 fn is_within(name: &str, domain: &str) -> bool {
-    securanet_gateway::inspection::is_within(&name.to_ascii_lowercase(), &domain.to_ascii_lowercase())
+    securanet_gateway::mail::inspection::is_within(&name.to_ascii_lowercase(), &domain.to_ascii_lowercase())
 }

@@ -10,8 +10,8 @@ mod session;
 use std::sync::Arc;
 
 use securanet_gateway::{
-    connection::{Connection, Protocol, Refusal},
     contacts::AddressBooks,
+    listener::connection::{Connection, Protocol, Refusal},
     login::Authenticator,
     store::BoxFuture,
 };

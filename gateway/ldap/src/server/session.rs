@@ -3,7 +3,7 @@
 use std::{io, net::IpAddr, time::Duration};
 
 use securanet_gateway::{
-    connection::Connection,
+    listener::connection::Connection,
     login::{Login, LoginError},
 };
 use tokio::{

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use securanet_gateway::{
-    client::{AccountLocation, StoreClient},
     clock,
     model::{
         Address, Command, Freshness, GroupId, Reply, StoreError,
@@ -20,6 +19,7 @@ use securanet_gateway::{
             StoredEntry, SyncChange, SyncReport,
         },
     },
+    store::client::{AccountLocation, StoreClient},
 };
 
 use super::{

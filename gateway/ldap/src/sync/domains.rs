@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Address, DomainName, StoreError,
         directory::{DirectoryAnswer, DirectoryQuery, Page},
         source::Exchange,
     },
+    store::client::StoreClient,
 };
 
 use crate::entry::{Class, Entry};

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use securanet_gateway::{
-    client::StoreClient,
     model::source::{EntryId, SourceKind},
     source::{SourceFault, Step},
+    store::client::StoreClient,
 };
 
 use super::{changes::Position, read::Reading, scope::Scope, store_fault};

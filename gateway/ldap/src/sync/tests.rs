@@ -8,7 +8,6 @@ mod members;
 use std::sync::atomic::Ordering;
 
 use securanet_gateway::{
-    client::AccountLocation,
     model::{
         account::{AccountAnswer, AccountQuery},
         directory::{Account, DirectoryCommand, DirectoryReply, List, Quota},
@@ -17,6 +16,7 @@ use securanet_gateway::{
         sending::SenderPermission,
         source::*,
     },
+    store::client::AccountLocation,
 };
 
 use self::company::{Company, GATEWAY, address};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    line::{Line, StartTlsError},
+    listener::line::{Line, StartTlsError},
     login::{Login, LoginError, Mechanism, SaslStep, encoding},
 };
 

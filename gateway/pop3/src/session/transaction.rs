@@ -3,14 +3,16 @@
 use std::{fmt::Write as _, sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::{AccountLocation, StoreClient},
-    line_endings::LineEndings,
     login::Login,
+    mail::line_endings::LineEndings,
     model::{
         EmailId, MailboxId, MailboxName, StoreError, Uid,
         account::{AccountAnswer, AccountQuery, UidSet},
     },
-    store::Content,
+    store::{
+        Content,
+        client::{AccountLocation, StoreClient},
+    },
 };
 use tokio::time::timeout;
 

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    client::AccountLocation,
     model::{
         Command, MailboxId, Reply as StoreReply, StoreError,
         account::{AccountCommand, AccountReply, UidSet},
     },
-    steps::{MESSAGES_PER_STEP, Steps, is_too_large},
+    store::{
+        client::AccountLocation,
+        steps::{MESSAGES_PER_STEP, Steps, is_too_large},
+    },
 };
 
 use super::{ClientConnection, End, Pop3};

@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, DrainHandle, Protocol, Shutdown},
+    listener::{
+        connection::{Connection, DrainHandle, Protocol, Shutdown},
+        tls::TlsSettings,
+    },
     login::{Authenticator, LoginSettings},
-    tls::TlsSettings,
+    store::client::StoreClient,
 };
 use securanet_pop3::Pop3;
 use tokio::{

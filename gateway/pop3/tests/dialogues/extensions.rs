@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use securanet_gateway::tls::{CertificateFiles, ClientCertificates, TlsSettings};
+use securanet_gateway::listener::tls::{CertificateFiles, ClientCertificates, TlsSettings};
 use tokio_rustls::{TlsConnector, rustls};
 
 use crate::{

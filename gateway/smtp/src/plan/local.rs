@@ -7,11 +7,11 @@
 //! reports. The queue worker resolves them again at delivery.
 
 use securanet_gateway::{
+    mail::srs::Srs,
     model::{
         ReversePath,
         outbound::{Notify, Origin},
     },
-    srs::Srs,
 };
 
 use crate::{

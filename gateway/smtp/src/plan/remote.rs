@@ -12,7 +12,7 @@
 use std::collections::HashMap;
 
 use securanet_gateway::{
-    local_delivery::{Copies, ForwardedRecipient, LoopCheck, Request, forwarded_options},
+    mail::local_delivery::{Copies, ForwardedRecipient, LoopCheck, Request, forwarded_options},
     model::{
         Address, Command, GroupId, KeyedHash, RecipientAddress, ReversePath, TenantId,
         content::Ingested,

@@ -1,8 +1,10 @@
 //! Chooses the action for one copy of a message, from the findings and the policies of its recipient.
 
 use securanet_gateway::{
-    inspection::{Finding, Report, Rule, is_within},
-    local_delivery::is_role,
+    mail::{
+        inspection::{Finding, Report, Rule, is_within},
+        local_delivery::is_role,
+    },
     model::{
         DomainName,
         policy::{

@@ -11,14 +11,16 @@ use std::{net::IpAddr, time::Duration};
 
 use securanet_gateway::{
     clock,
-    inspection::{Finding, Heading, Report, Rule},
-    local_delivery::SPAM_FIELD,
+    mail::{
+        inspection::{Finding, Heading, Report, Rule},
+        local_delivery::SPAM_FIELD,
+        notice::Notice,
+    },
     model::{
         GroupId, ReversePath, SpecialUse,
         protection::Activity,
         screening::{Action, Decision, JUNK_FOLDER, Record},
     },
-    notice::Notice,
     protection::{Protection, Scopes, Settings},
 };
 

@@ -1,7 +1,7 @@
 //! Commits the quarantined copies of a message.
 
 use securanet_gateway::{
-    inspection::Heading,
+    mail::inspection::Heading,
     model::{
         StoreError, TenantId,
         content::Ingested,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    line::{Line, LineEnding},
+    listener::line::{Line, LineEnding},
     login::{Login, LoginError, Mechanism, SaslContext, SaslStep, encoding},
     model::StoreError,
 };

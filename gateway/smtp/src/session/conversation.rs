@@ -21,13 +21,15 @@ use std::{
 use futures::FutureExt;
 use securanet_gateway::{
     clock,
-    connection::{Connection, LoginNotifier, Shutdown},
-    line::{Line, LineEnding, LineStream, StartTlsError, StreamError},
-    listener::{BareNewline, ListenerSettings},
+    listener::{
+        BareNewline, ListenerSettings,
+        connection::{Connection, LoginNotifier, Shutdown},
+        line::{Line, LineEnding, LineStream, StartTlsError, StreamError},
+        tls::TlsSettings,
+    },
     login::Login,
     model::sending::CertificateDigest,
-    origin::Origin,
-    tls::TlsSettings,
+    store::origin::Origin,
 };
 use tokio::time::Instant;
 

@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use securanet_gateway::{
-    inspection::{Edits, EnvelopeChange, Finding, Rule},
+    mail::inspection::{Edits, EnvelopeChange, Finding, Rule},
     model::{
         Address, StoreError, TenantId,
         content::{HeaderChange, Ingested},
         directory::{DirectoryAnswer, DirectoryQuery, ForwardingTarget},
         screening::Action,
     },
-    origin::Origin,
+    store::origin::Origin,
 };
 use tokio::time::timeout;
 

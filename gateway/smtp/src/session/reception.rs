@@ -8,9 +8,8 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use securanet_gateway::{
     clock,
-    inspection::{Arrival, Inspection, Stage},
-    line::StreamError,
-    progress::Progress,
+    listener::{line::StreamError, progress::Progress},
+    mail::inspection::{Arrival, Inspection, Stage},
 };
 use tokio::time::Instant;
 
@@ -134,7 +133,7 @@ impl Conversation {
     }
 
     async fn open(&mut self, transaction: &mut Transaction, scanner: ContentScanner) -> IncomingMessage {
-        let id = securanet_gateway::client::request_id().to_string();
+        let id = securanet_gateway::store::client::request_id().to_string();
         let refusal = self.pass(&mut transaction.envelope, Stage::Data(id.clone())).await;
         let (inspection, filtering) = (self.inspection(transaction, &id).await, transaction.envelope.filtering.take());
         let (settings, envelope) = (&self.smtp.settings, &transaction.envelope);

@@ -3,9 +3,9 @@
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use securanet_gateway::{
-    client::request_id,
-    inspection::{Circumstances, Filtering, Opening, RefusedRecipient, Stage},
+    mail::inspection::{Circumstances, Filtering, Opening, RefusedRecipient, Stage},
     model::protection::Activity,
+    store::client::request_id,
 };
 
 use super::{

@@ -16,7 +16,6 @@ pub(crate) mod submitter;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
     login::{Authenticator, Login},
     model::{
         AccountId, Address, GroupId, ReversePath, StoreError, TenantId,
@@ -25,6 +24,7 @@ use securanet_gateway::{
         outbound::Origin,
         sending::{CertificateDigest, RelayGrant, SenderPermission},
     },
+    store::client::StoreClient,
 };
 use tokio::{sync::OnceCell, time::Instant};
 

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use securanet_gateway::origin::Origin;
+use securanet_gateway::store::origin::Origin;
 
 /// Users do not notice it, and 2,000 sessions wait 100 s: less than a client's timeout (RFC 5321 4.5.3.2: five minutes).
 const INTERVAL: Duration = Duration::from_millis(50);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    client::{AccountLocation, StoreClient},
+    mail::name::lookup_form,
     model::{
         AccountId, Address, StoreError, TenantId,
         account::AccountRef,
@@ -11,7 +11,7 @@ use securanet_gateway::{
         policy::Scope,
         sending::{RelayGrant, SenderPermission},
     },
-    name::lookup_form,
+    store::client::{AccountLocation, StoreClient},
 };
 
 use crate::envelope::OutboundQueue;

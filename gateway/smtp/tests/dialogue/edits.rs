@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    inspection::{Edits, EnvelopeChange, Filtered, Filtering, Filters, Finding, Opening, Stage},
+    mail::inspection::{Edits, EnvelopeChange, Filtered, Filtering, Filters, Finding, Opening, Stage},
     model::{TenantId, directory::Resolution},
     store::BoxFuture,
 };

@@ -2,12 +2,12 @@
 
 use securanet_gateway::{
     clock,
+    mail::srs::Srs,
     model::{
         Address, Command, GroupId, Reply,
         directory::{Destinations, ForwardingTarget, Resolution},
         outbound::{AcceptedItem, Notify, Origin, Outbound, OutboundReply, Return},
     },
-    srs::Srs,
 };
 
 use crate::{

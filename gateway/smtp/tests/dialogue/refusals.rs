@@ -10,7 +10,7 @@ use std::{
 
 use futures::future::join_all;
 use securanet_gateway::{
-    inspection::{Filtered, Filtering, Filters, Finding, Opening, Stage},
+    mail::inspection::{Filtered, Filtering, Filters, Finding, Opening, Stage},
     store::BoxFuture,
 };
 use tokio::time::{Instant, sleep};

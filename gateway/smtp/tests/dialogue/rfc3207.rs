@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
-use securanet_gateway::tls::{CertificateFiles, ClientCertificates, TlsSettings};
+use securanet_gateway::listener::tls::{CertificateFiles, ClientCertificates, TlsSettings};
 use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
 

@@ -4,14 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use ipnet::IpNet;
 use securanet_gateway::{
-    client::StoreClient,
-    connection::{Connection, DrainHandle, Protocol, Shutdown},
-    inspection::Filters,
-    listener::{BareNewline, ListenerSettings},
+    listener::{
+        BareNewline, ListenerSettings,
+        connection::{Connection, DrainHandle, Protocol, Shutdown},
+        tls::TlsSettings,
+    },
     login::{Authenticator, LoginSettings},
+    mail::inspection::Filters,
     model::DomainName,
     protection::Protection,
-    tls::TlsSettings,
+    store::client::StoreClient,
 };
 use securanet_smtp::{Service, Smtp, SmtpSettings};
 use tokio::{

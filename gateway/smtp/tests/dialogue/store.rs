@@ -25,8 +25,7 @@ use securanet_gateway::{
         request::{DomainUsage, Topic},
         sending::{RelayGrant, SenderPermission},
     },
-    origin::Origin,
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, origin::Origin},
 };
 use tokio::sync::watch;
 

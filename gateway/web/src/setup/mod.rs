@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use hyper::{Method, StatusCode};
 use securanet_gateway::{
-    client::StoreClient,
+    mail::name,
     model::{
         Address, DomainName, Freshness, StoreError,
         contacts::EXCHANGE_HOST,
@@ -21,8 +21,7 @@ use securanet_gateway::{
         policy::Scope,
         source::RecipientRule,
     },
-    name,
-    store::BoxFuture,
+    store::{BoxFuture, client::StoreClient},
 };
 
 use crate::{Request, Response, Route, Service};

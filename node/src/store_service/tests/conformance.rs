@@ -3,8 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
-    local_delivery::recipient_prefix,
+    mail::local_delivery::recipient_prefix,
     model::{
         AccountId, Answer, Command, EmailId, Freshness, GroupId, Query, ReversePath, StoreError, TenantId, Uid,
         account::{AccountAnswer, AccountCommand, AccountQuery, UidSet},
@@ -13,7 +12,7 @@ use securanet_gateway::{
         directory::DirectoryQuery,
         request::Topic,
     },
-    store::{Answered, Content, Store},
+    store::{Answered, Content, Store, client::StoreClient},
 };
 use tokio::time::timeout;
 

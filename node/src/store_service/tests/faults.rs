@@ -3,13 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         StoreError,
         directory::{DirectoryAnswer, DirectoryQuery},
         request::Topic,
     },
-    store::Store,
+    store::{Store, client::StoreClient},
 };
 use tokio::time::{Instant, sleep, timeout};
 

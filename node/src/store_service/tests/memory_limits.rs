@@ -6,8 +6,7 @@ use futures::FutureExt;
 use securanet_gateway::{
     link::{ExpectedPeer, Link, Pings},
     model::{StoreError, TenantId},
-    origin::Origin,
-    store::{ContentSink, Store},
+    store::{ContentSink, Store, origin::Origin},
 };
 use securanet_wire::{
     content::{self, PutAnswer, PutStep},

@@ -3,14 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use securanet_gateway::{
-    client::StoreClient,
     clock,
     model::{
         Answer, Command, Freshness, GroupId, Query, ReplicaId, StoreError, UnixMillis,
         directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         nodes::{JoinToken, Node, NodeFacts, NodeState},
     },
-    store::Store,
+    store::{Store, client::StoreClient},
 };
 
 use super::test_store::{RemoteGateway, Served, TestStore, owner};

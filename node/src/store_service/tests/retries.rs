@@ -8,13 +8,13 @@ use std::{
 
 use securanet_gateway::{
     clock,
-    model::request::Totals,
     model::{
-        Answer, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId, account::AccountRef,
-        content::Ingested, request::Topic,
+        Answer, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId,
+        account::AccountRef,
+        content::Ingested,
+        request::{Topic, Totals},
     },
-    origin::Origin,
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, origin::Origin},
 };
 use tempfile::TempDir;
 use tokio::{sync::watch, time::Instant};
@@ -238,7 +238,7 @@ async fn contradicting_leader_hints_end_at_the_deadline() {
     let deadline = clock::now().plus_millis(2_000);
     let request = Execute {
         group: GroupId::new(1),
-        request: securanet_gateway::client::request_id(),
+        request: securanet_gateway::store::client::request_id(),
         deadline,
         commands: vec![securanet_gateway::model::Command::Directory(
             securanet_gateway::model::directory::DirectoryCommand::DeleteDomain {

@@ -13,10 +13,9 @@ use std::{
 };
 
 use securanet_gateway::{
-    client::{self, AccountLocation, StoreClient},
     clock,
-    connection::{DrainHandle, Shutdown},
     link::{self, Bounds, ClusterId, Credentials, Identity, Link},
+    listener::connection::{DrainHandle, Shutdown},
     model::{
         Address, Command, DomainName, Execute, GroupId, MailboxId, MailboxName, StoreError, TenantId,
         account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply, AppendMessage},
@@ -25,8 +24,11 @@ use securanet_gateway::{
         dkim::PrivateKey,
         nodes::Authority,
     },
-    remote::RemoteStore,
-    store::Store,
+    store::{
+        Store,
+        client::{self, AccountLocation, StoreClient},
+        remote::RemoteStore,
+    },
 };
 use tempfile::TempDir;
 use tokio::{

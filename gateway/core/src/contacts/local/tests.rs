@@ -9,7 +9,7 @@ use securanet_model::{
 };
 
 use super::*;
-use crate::test_shards::Shards;
+use crate::store::test_shards::Shards;
 
 async fn texts(books: &AddressBooks, book: &str) -> Vec<String> {
     let copy = books.open(BookOwner::Company, book, Freshness::Now).await.unwrap();

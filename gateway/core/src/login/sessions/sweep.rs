@@ -21,9 +21,11 @@ use securanet_model::{
 
 use super::{OpenSessions, SweepNumber};
 use crate::{
-    client::{StoreClient, unexpected},
     login::{credential_cache::CredentialCache, in_time},
-    store::Answered,
+    store::{
+        Answered,
+        client::{StoreClient, unexpected},
+    },
 };
 
 /// Pause before a failed query is repeated.

@@ -13,7 +13,7 @@ use securanet_model::{
 };
 
 use super::*;
-use crate::test_shards::Shards;
+use crate::store::test_shards::Shards;
 
 /// A gateway at which each account has a session.
 struct Gateway {

@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use quick_cache::sync::Cache;
 use securanet_gateway::{
-    client::StoreClient,
     clock,
     model::{
         DomainName,
         directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
         sts::{STS_POLICY_BYTES_MAX, StsPolicyRow},
     },
+    store::client::StoreClient,
 };
 use tokio::time::{Instant, timeout};
 

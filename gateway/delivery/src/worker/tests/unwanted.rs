@@ -1,7 +1,7 @@
 //! Forwarded mail that the checks found forged or spam.
 
 use securanet_gateway::{
-    local_delivery::SPAM_FIELD,
+    mail::local_delivery::SPAM_FIELD,
     model::screening::{Copies, QUARANTINE_BYTES_MAX, Quarantined, Record, ScreeningCommand, ScreeningReply},
 };
 

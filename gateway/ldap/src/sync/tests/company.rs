@@ -7,7 +7,6 @@ use std::sync::{
 
 use securanet_engine::Space;
 use securanet_gateway::{
-    client::StoreClient,
     clock,
     model::{
         Address, Command, DomainName, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId,
@@ -18,7 +17,7 @@ use securanet_gateway::{
         request::{Proposal, Topic},
         source::*,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
 };
 use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
 use tokio::sync::watch;

@@ -2,7 +2,6 @@
 
 use securanet_engine::Space;
 use securanet_gateway::{
-    client::StoreClient,
     model::{
         Command, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId, UnixMillis,
         account::AccountRef,
@@ -10,7 +9,7 @@ use securanet_gateway::{
         request::{Proposal, Topic},
         sts::StsPolicyRow,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store},
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
 };
 use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
 use tokio::sync::watch;
@@ -34,7 +33,7 @@ impl Directory {
             DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 1 };
         directory.apply(Execute {
             group: GroupId::DIRECTORY,
-            request: securanet_gateway::client::request_id(),
+            request: securanet_gateway::store::client::request_id(),
             deadline: clock::now().plus_millis(1000),
             commands: vec![Command::Directory(initialise)],
         });
@@ -68,7 +67,7 @@ impl Directory {
         let row = StsPolicyRow { domain, id, text, fetched, max_age_seconds: 86_400 };
         self.apply(Execute {
             group: GroupId::DIRECTORY,
-            request: securanet_gateway::client::request_id(),
+            request: securanet_gateway::store::client::request_id(),
             deadline: clock::now().plus_millis(1000),
             commands: vec![Command::Directory(DirectoryCommand::PutStsPolicy(row))],
         });

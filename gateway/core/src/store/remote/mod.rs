@@ -1,0 +1,340 @@
+//! Accesses stores over the network: the implementation of [`Store`] for a process that is not a store itself.
+//!
+//! Stores are configured by address. The guarantees are those of a local store: an acknowledged change is durable, a
+//! request with an ID is applied once, a watch never misses the last change. If a store is unavailable, the next one is
+//! tried, with one deadline for all attempts; a caller gets [`StoreError::Unavailable`] only after it has passed. This
+//! module holds no state that cannot be recovered from a store.
+
+mod content;
+mod node;
+mod routing;
+mod sink;
+mod topics;
+mod transfers;
+mod watch_stream;
+
+use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use securanet_model::{
+    EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId, UnixMillis,
+    account::AccountRef,
+    level::{Level, Levels},
+    limits,
+    request::Topic,
+};
+use securanet_wire::{
+    answer_from_wire,
+    content::{PutStep, Source},
+    execute_to_wire,
+    link::{Link, LinkError},
+    outcome_from_wire, query_to_wire,
+};
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::{Instant, interval, sleep, timeout},
+};
+use tonic::Request;
+
+use self::{
+    content::RemoteContent,
+    node::{StoreNode, TryError, is_store_specific, protocol_error, until},
+    routing::Stores,
+    sink::RemoteSink,
+    topics::Topics,
+    transfers::{Transfer, Transfers},
+};
+use crate::{
+    clock,
+    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, origin::Origin},
+};
+
+/// Timeout for a query with all attempts; longer than a failover.
+const QUERY_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a message waits for a store that accepts it: enough to restart a single store.
+const PUT_PATIENCE: Duration = Duration::from_secs(10);
+/// A store with free memory responds at once. After this time the next one is tried in parallel.
+const PUT_TRY: Duration = Duration::from_secs(1);
+/// Pause between two attempts of [`put`](Store::put).
+const PUT_PAUSE: Duration = Duration::from_millis(200);
+/// Interval at which a waiting request checks whether the wall clock was changed.
+const CLOCK_LOOK: Duration = Duration::from_millis(500);
+/// A larger difference is not clock drift.
+const CLOCK_STEP: Duration = Duration::from_secs(2);
+/// Topics without watchers are removed at this interval, in ticks.
+const SWEEP_TICKS: u32 = 30;
+
+/// The stores of the cluster.
+pub struct RemoteStore {
+    link: Link,
+    stores: Arc<Stores>,
+    topics: Arc<Topics>,
+    transfers: Transfers,
+}
+
+impl RemoteStore {
+    /// A client for the stores at these addresses (`host:port`), and the future that maintains the connections: run it
+    /// as long as the client is used. Call it inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`LinkError::Address`].
+    pub fn new(
+        link: &Link,
+        addresses: &[String],
+    ) -> Result<(Arc<Self>, impl Future<Output = ()> + Send + use<>), LinkError> {
+        let (stores, topics) = (Arc::<Stores>::default(), Arc::new(Topics::new()));
+        let transfers = Transfers::default();
+        let store = Arc::new(Self { link: link.clone(), stores: stores.clone(), topics: topics.clone(), transfers });
+        store.set_stores(addresses)?;
+        Ok((store, maintain_connections(stores, topics)))
+    }
+
+    /// Replaces the list of stores. Connections to known stores are kept. Removed stores get no more requests.
+    ///
+    /// # Errors
+    /// [`LinkError::Address`]; then nothing is changed.
+    pub fn set_stores(&self, addresses: &[String]) -> Result<(), LinkError> {
+        self.stores.set(addresses, |address| StoreNode::new(&self.link, address).map(Arc::new))
+    }
+
+    /// Sets the stores in this gateway's site, which are preferred for requests and mail.
+    pub fn set_near(&self, names: impl IntoIterator<Item = String>) {
+        self.stores.set_near(names.into_iter().collect());
+    }
+
+    /// The addresses of the stores that are currently unreachable.
+    #[must_use]
+    pub fn unreachable(&self) -> Vec<String> {
+        let gone = self.stores.nodes().into_iter().filter(|node| !node.is_reachable());
+        gone.map(|node| node.address().to_owned()).collect()
+    }
+
+    /// Refuses a request that older stores do not support.
+    fn check_level(&self, request: &Execute) -> Result<(), StoreError> {
+        let needed = request.level();
+        if needed <= Level::FIRST || needed <= self.level(request.group) {
+            return Ok(());
+        }
+        let mut nodes = self.levels().outdated().to_vec();
+        let silent = self.stores.nodes().into_iter().filter(|node| node.levels().is_none()).map(|node| node.name());
+        nodes.extend(silent.filter(|name| !nodes.contains(name)).collect::<Vec<_>>());
+        Err(StoreError::NeedsUpgrade { nodes })
+    }
+
+    /// Begins a message at a store with free memory. Waits for a store to recover.
+    async fn begin(&self, begin: PutStep) -> Result<Box<dyn ContentSink>, StoreError> {
+        let over = Instant::now() + PUT_PATIENCE;
+        let origin = if let PutStep::Begin { origin, .. } = &begin { origin.as_deref() } else { None };
+        let transfer = self.transfers.begin(origin);
+        loop {
+            match self.begin_at_any_store(&begin, &transfer).await {
+                // The store may recover soon; a full disk does not.
+                Err(StoreError::Unavailable(_)) if Instant::now() < over => sleep(PUT_PAUSE).await,
+                outcome => return outcome.map(|sink| Box::new(sink) as Box<dyn ContentSink>),
+            }
+        }
+    }
+
+    /// Tries each store once, in order of preference. If one does not respond quickly, it has no free memory, and the
+    /// next one is tried in parallel.
+    async fn begin_at_any_store(&self, begin: &PutStep, transfer: &Arc<Transfer>) -> Result<RemoteSink, StoreError> {
+        let unavailable = || StoreError::Unavailable("no store accepts mail".to_owned());
+        let mut last = self.accepting().err().unwrap_or_else(unavailable);
+        let mut next: VecDeque<_> = self.stores.nodes().into_iter().filter(|node| node.accepting().is_ok()).collect();
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            let node = next.pop_front();
+            attempts.extend(node.clone().map(|node| RemoteSink::begin(node, begin.clone(), transfer.clone())));
+            let patience = if next.is_empty() { Duration::MAX } else { PUT_TRY };
+            match timeout(patience, attempts.next()).await {
+                Ok(None) => return Err(last),
+                Ok(Some(Ok(sink))) => return Ok(sink),
+                Ok(Some(Err(error))) if !is_store_specific(&error) => return Err(error),
+                Ok(Some(Err(error))) => last = error,
+                Err(_) if transfer.may_wait_for_own_client() => {}
+                Err(_) => node.iter().for_each(|node| node.mark_slow()),
+            }
+        }
+    }
+}
+
+async fn maintain_connections(stores: Arc<Stores>, topics: Arc<Topics>) {
+    let mut watch_tasks = WatchTasks { tasks: JoinSet::new(), by_place: Vec::new() };
+    let mut changes = stores.changes();
+    let mut ticks = interval(Duration::from_secs(1));
+    let mut count = 0_u32;
+    loop {
+        changes.mark_unchanged();
+        watch_tasks.look(&stores, &topics);
+        tokio::select! {
+            _ = ticks.tick() => {}
+            // The sender exists as long as the stores.
+            Ok(()) = changes.changed() => continue,
+        }
+        topics.tick();
+        count = count.wrapping_add(1);
+        if count.is_multiple_of(SWEEP_TICKS) {
+            topics.sweep();
+        }
+    }
+}
+
+/// The watch task of each store.
+struct WatchTasks {
+    tasks: JoinSet<()>,
+    /// `None` for a removed store.
+    by_place: Vec<Option<AbortHandle>>,
+}
+
+impl WatchTasks {
+    /// Starts tasks for new stores, and stops those of removed ones.
+    fn look(&mut self, stores: &Stores, topics: &Arc<Topics>) {
+        while self.tasks.try_join_next().is_some() {}
+        for _ in self.by_place.len()..stores.places() {
+            let at = topics.add_store();
+            let task = stores.at(at).map(|node| self.tasks.spawn(watch_stream::run(at, node, topics.clone())));
+            self.by_place.push(task);
+        }
+        for (at, task) in self.by_place.iter_mut().enumerate() {
+            if stores.at(at).is_none()
+                && let Some(task) = task.take()
+            {
+                task.abort();
+                topics.disconnected(at);
+            }
+        }
+    }
+}
+
+async fn execute_at(node: Arc<StoreNode>, request: Arc<Execute>, patience: Duration) -> Result<Executed, TryError> {
+    let mut message = Request::new(execute_to_wire(&request));
+    message.set_timeout(patience);
+    let reply =
+        node.requests().execute(message).await.map_err(|status| TryError::of_status(node.address(), &status))?;
+    match outcome_from_wire(&reply.into_inner()) {
+        Ok(Ok((replies, index))) => Ok(Executed { replies, index }),
+        Ok(Err(error)) => Err(TryError::of_store(error)),
+        Err(error) => Err(TryError::Final(protocol_error(node.address(), &error))),
+    }
+}
+
+async fn query_at(
+    node: Arc<StoreNode>,
+    group: GroupId,
+    query: Arc<Query>,
+    freshness: Freshness,
+) -> Result<Answered, TryError> {
+    let mut message = Request::new(query_to_wire(group, &query, freshness));
+    message.set_timeout(QUERY_PATIENCE);
+    let reply = node.requests().query(message).await.map_err(|status| TryError::of_status(node.address(), &status))?;
+    match answer_from_wire(&reply.into_inner()) {
+        Ok(Ok((answer, index))) => Ok(Answered { answer, index }),
+        Ok(Err(error)) => Err(TryError::of_store(error)),
+        Err(error) => Err(TryError::Final(protocol_error(node.address(), &error))),
+    }
+}
+
+/// Resolves when the wall clock was changed, so that a deadline that was `left` away is no longer correct.
+async fn clock_set(deadline: UnixMillis, left: Duration) {
+    let begun = Instant::now();
+    loop {
+        sleep(CLOCK_LOOK).await;
+        let expected = left.saturating_sub(begun.elapsed());
+        if until(deadline, clock::now()).abs_diff(expected) > CLOCK_STEP {
+            return;
+        }
+    }
+}
+
+impl Store for RemoteStore {
+    fn execute(&self, request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
+        Box::pin(async move {
+            self.check_level(&request)?;
+            // A request after its deadline is sent too: the group returns the result of an earlier attempt.
+            let longest = Duration::from_millis(limits::REQUEST_DEADLINE_MILLIS_MAX);
+            let patience = until(request.deadline, clock::now()).clamp(Duration::from_secs(1), longest);
+            let (group, deadline, request) = (request.group, request.deadline, Arc::new(request));
+            tokio::select! {
+                done = self.stores.ask(group, patience, |node| execute_at(node, request.clone(), patience)) => done,
+                () = clock_set(deadline, patience) => Err(StoreError::Unavailable(
+                    "the clock of this node was changed while the request was waiting, so its deadline is no longer valid".to_owned(),
+                )),
+            }
+        })
+    }
+
+    fn query(&self, group: GroupId, query: Query, freshness: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
+        Box::pin(async move {
+            let query = Arc::new(query);
+            self.stores.ask(group, QUERY_PATIENCE, |node| query_at(node, group, query.clone(), freshness)).await
+        })
+    }
+
+    fn watch(&self, topic: Topic) -> watch::Receiver<u64> {
+        self.topics.watch(topic)
+    }
+
+    fn put(
+        &self,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        Box::pin(self.begin(PutStep::Begin { tenant, trace, size_hint_bytes, origin: None }))
+    }
+
+    fn put_for(
+        &self,
+        origin: &Origin,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        let origin = Some(origin.as_str().to_owned());
+        Box::pin(self.begin(PutStep::Begin { tenant, trace, size_hint_bytes, origin }))
+    }
+
+    fn open(
+        &self,
+        group: GroupId,
+        account: AccountRef,
+        email: EmailId,
+    ) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
+        Box::pin(async move {
+            let content = RemoteContent::open(self.stores.clone(), Source::Email(group, account, email)).await?;
+            Ok(Box::new(content) as Box<dyn Content>)
+        })
+    }
+
+    fn open_outbound(&self, group: GroupId, item: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
+        Box::pin(async move {
+            let content = RemoteContent::open(self.stores.clone(), Source::Outbound(group, item)).await?;
+            Ok(Box::new(content) as Box<dyn Content>)
+        })
+    }
+
+    fn accepting(&self) -> Result<(), StoreError> {
+        let mut why = StoreError::Unavailable("no store configured".to_owned());
+        for node in self.stores.nodes() {
+            match node.accepting() {
+                Ok(()) => return Ok(()),
+                // The store is shutting down, not this process.
+                Err(StoreError::Draining) => why = StoreError::Unavailable("the store is shutting down".to_owned()),
+                Err(StoreError::Unavailable(_)) if matches!(why, StoreError::DiskFull { .. }) => {}
+                Err(error) => why = error,
+            }
+        }
+        Err(why)
+    }
+
+    fn knows_levels(&self) -> bool {
+        self.stores.nodes().iter().any(|node| node.levels().is_some() || node.is_reachable())
+    }
+
+    fn levels(&self) -> Arc<Levels> {
+        let mut known = Levels::default();
+        self.stores.nodes().iter().filter_map(|node| node.levels()).for_each(|levels| known.merge(&levels));
+        Arc::new(known)
+    }
+}

@@ -8,7 +8,7 @@
 
 use std::{
     collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,7 +19,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::listener::connection::Refusal;
+use crate::{listener::connection::Refusal, store::origin::network_of};
 
 /// Interval between log lines for the same limit, so that the log stays readable.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
@@ -132,14 +132,6 @@ impl Drop for AddressSlot {
                 counts.by_address.remove(&self.address);
             }
         }
-    }
-}
-
-/// What counts as one client: an IPv4 address, or an IPv6 /64, the smallest network that a subscriber gets (RFC 6177).
-pub(crate) fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => IpAddr::V4(v4),
-        IpAddr::V6(v6) => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & !u128::from(u64::MAX))),
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::{
 use zeroize::Zeroizing;
 
 use super::{LoginError, credential_cache::Tag, password};
-use crate::{listener::admission::network_of, metric};
+use crate::{metric, store::origin::network_of};
 
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limits for imported verifiers, which may be more expensive than generated ones.

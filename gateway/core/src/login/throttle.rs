@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use tokio::time::Instant;
 
-use crate::{listener::admission::network_of, protection::Familiarity};
+use crate::{protection::Familiarity, store::origin::network_of};
 
 const COUNTERS_MAX: usize = 100_000;
 /// Failures without delay: users mistype.

@@ -5,9 +5,11 @@
 //! gateways it uses. Gateways of older releases send no origin; their store counts all their messages against the
 //! gateway.
 
-use std::{fmt, net::IpAddr, sync::Arc};
-
-use crate::listener::admission::network_of;
+use std::{
+    fmt,
+    net::{IpAddr, Ipv6Addr},
+    sync::Arc,
+};
 
 /// A client identity. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -51,6 +53,14 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+/// What counts as one client: an IPv4 address, or an IPv6 /64, the smallest network that a subscriber gets (RFC 6177).
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => IpAddr::V4(v4),
+        IpAddr::V6(v6) => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & !u128::from(u64::MAX))),
     }
 }
 

@@ -78,7 +78,7 @@ impl GatewayNode {
 
     /// Short-lived gateways and stopped stores; none if the stores do not respond or may not know the query.
     async fn lifecycle(&self) -> Lifecycle {
-        if self.store.level(GroupId::DIRECTORY) < Level::FOURTH {
+        if self.store.level(GroupId::DIRECTORY) < Level::LIFECYCLE {
             return Lifecycle::default();
         }
         let client = StoreClient::new(self.store.clone());

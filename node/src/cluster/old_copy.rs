@@ -125,7 +125,7 @@ impl OldCopyCheck {
 
     /// Older releases do not compare, and a new log cannot be old.
     fn may_serve(&self, store: &str, level: Level) -> bool {
-        let needs_comparison = level >= Level::FOURTH && self.started.at_start > 0;
+        let needs_comparison = level >= Level::LIFECYCLE && self.started.at_start > 0;
         (!needs_comparison || self.compared.lock().contains(store)) && self.evidence.borrow().is_none()
     }
 

@@ -42,7 +42,7 @@ async fn try_take(survey: &Survey, name: &NodeName) -> anyhow::Result<()> {
         return Ok(());
     }
     Quorum::of(&reports).and_then(|quorum| quorum.may_stop(name.as_str(), &nodes)).map_err(anyhow::Error::msg)?;
-    if survey.groups.levels().of(GroupId::DIRECTORY) < Level::FOURTH {
+    if survey.groups.levels().of(GroupId::DIRECTORY) < Level::LIFECYCLE {
         // Older releases in the cluster do not know the permit.
         return Ok(());
     }

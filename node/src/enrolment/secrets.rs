@@ -35,7 +35,7 @@ pub(crate) async fn maintain(settings: Enrolment, groups: Groups) {
 
 async fn add(settings: &Enrolment, admit: &Admit, groups: &Groups, sent: &mut Option<[u8; 32]>) -> anyhow::Result<()> {
     let (digest, scope) = (read_secret(&admit.secret_file)?.digest(), admit.scope());
-    if *sent == Some(digest) || groups.levels().of(GroupId::DIRECTORY) < Level::FOURTH {
+    if *sent == Some(digest) || groups.levels().of(GroupId::DIRECTORY) < Level::LIFECYCLE {
         return Ok(());
     }
     // A new cluster gets no gateways while it would store their mail on one store only.

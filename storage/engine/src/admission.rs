@@ -99,9 +99,9 @@ enum Copied {
 }
 
 impl Copied {
-    /// From [`Level::SECOND`] on the limit is checked when COPY is applied.
+    /// From [`Level::COPY_STEPS`] on the limit is checked when COPY is applied.
     fn of(view: &ReadView<'_>, account: AccountId, cost: &Cost) -> Result<Self, EngineError> {
-        if cost.copied == 0 || level::level(view)? >= Level::SECOND {
+        if cost.copied == 0 || level::level(view)? >= Level::COPY_STEPS {
             return Ok(Self::Few);
         }
         let instances = account::instances(view, account)?.saturating_add(cost.copied);

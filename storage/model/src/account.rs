@@ -280,7 +280,7 @@ impl AccountCommand {
     #[must_use]
     pub const fn level(&self) -> Level {
         match self {
-            Self::BeginCopy { .. } | Self::ContinueCopy { .. } => Level::SECOND,
+            Self::BeginCopy { .. } | Self::ContinueCopy { .. } => Level::COPY_STEPS,
             Self::Provision { .. }
             | Self::Remove
             | Self::SetQuota(_)

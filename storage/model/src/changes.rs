@@ -1,5 +1,5 @@
 //! What has changed in the directory group, so that readers need not query every account after each change. From
-//! [`crate::level::Level::SEVENTH`] on.
+//! [`crate::level::Level::CHANGES`] on.
 //!
 //! The group numbers its changes and stores the last [`CHANGES_MAX`]. A reader keeps a [`Cursor`]. If the changes since
 //! are not all known, it gets a new cursor, and then reads everything that it depends on.

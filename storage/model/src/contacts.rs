@@ -1,7 +1,7 @@
 //! Address books: those of an account in its shard, and those of the company in the directory group.
 //!
 //! The store does not interpret cards. It keeps them in the order of their last change, so that a reader can follow a
-//! book. All of it exists from [`Level::FIFTH`](crate::level::Level::FIFTH) on.
+//! book. All of it exists from [`Level::CONTACTS`](crate::level::Level::CONTACTS) on.
 
 use serde::{Deserialize, Serialize};
 

@@ -18,7 +18,8 @@ use crate::{
     request::{Command, Execute},
 };
 
-/// A level; higher ones include all lower ones.
+/// A level; higher ones include all lower ones. Code checks for a capability, such as [`Self::CONTACTS`]; the numbered
+/// names are for the sequence of upgrades and for frozen logs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Level(u32);
 
@@ -41,6 +42,29 @@ impl Level {
     pub const SEVENTH: Self = Self(7);
     /// The newest level that this release knows.
     pub const NEWEST: Self = Self::SEVENTH;
+
+    /// COPY in steps, and the limit of message instances in an account.
+    pub const COPY_STEPS: Self = Self::SECOND;
+    /// The limit of how long outbound mail waits without counted failures.
+    pub const DELIVERY_TIME: Self = Self::THIRD;
+    /// Enrolment, short-lived gateways and stop permits.
+    pub const LIFECYCLE: Self = Self::FOURTH;
+    /// Sources, and mail that is relayed to Exchange.
+    pub const SOURCES: Self = Self::FIFTH;
+    /// Address books.
+    pub const CONTACTS: Self = Self::FIFTH;
+    /// Counters, bans, restrictions of accounts and holds of senders.
+    pub const PROTECTION: Self = Self::SIXTH;
+    /// Junk, the quarantine, training jobs and header fields of outbound messages.
+    pub const SCREENING: Self = Self::SIXTH;
+    /// The table of changed accounts.
+    pub const CHANGES: Self = Self::SEVENTH;
+    /// Rules for the senders of a source's entries, and its trusted route.
+    pub const SENDER_RULES: Self = Self::SEVENTH;
+    /// Holds of forwarded mail.
+    pub const FORWARDING_HOLD: Self = Self::SEVENTH;
+    /// Policies for findings of clamd that are not malware.
+    pub const SIGNATURE_CLASSES: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

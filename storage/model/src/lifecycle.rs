@@ -1,6 +1,6 @@
 //! Nodes that join, leave and stop without an operator: enrolment secrets, short-lived gateways and stop permits.
 //!
-//! All of it is stored in the directory group, from [`Level::FOURTH`](crate::level::Level::FOURTH) on.
+//! All of it is stored in the directory group, from [`Level::LIFECYCLE`](crate::level::Level::LIFECYCLE) on.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! Protection from break-ins: counters that gateways share, bans, and restrictions of accounts. All of it is in the
-//! directory group, from [`crate::level::Level::SIXTH`] on.
+//! directory group, from [`crate::level::Level::PROTECTION`] on.
 
 mod counter;
 

@@ -1,5 +1,5 @@
 //! What the checks of mail leave in shards: the quarantine, records for the trace, and jobs that train the spam filter.
-//! From [`crate::level::Level::SIXTH`] on.
+//! From [`crate::level::Level::SCREENING`] on.
 
 use std::{fmt, net::IpAddr};
 

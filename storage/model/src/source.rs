@@ -1,7 +1,7 @@
 //! Sources: a company's directory services (Active Directory, LDAP), the accounts that are linked to their entries, and
 //! the addresses whose mailbox is on Exchange.
 //!
-//! All of it is stored in the directory group, from [`Level::FIFTH`](crate::level::Level::FIFTH) on.
+//! All of it is stored in the directory group, from [`Level::SOURCES`](crate::level::Level::SOURCES) on.
 
 mod entry;
 mod request;

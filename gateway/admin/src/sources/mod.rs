@@ -86,7 +86,7 @@ pub(crate) async fn create(
 ) -> Result<(StatusCode, Json<SourceView>), ApiError> {
     let (name, levels) = (parse_name(&name)?, api.client.store().levels());
     // Mail for Exchange is queued in the shards, so they need the level too.
-    if levels.groups().iter().min().is_none_or(|lowest| *lowest < Level::FIFTH) {
+    if levels.groups().iter().min().is_none_or(|lowest| *lowest < Level::SOURCES) {
         return Err(StoreError::NeedsUpgrade { nodes: levels.outdated().to_vec() }.into());
     }
     if api.client.sources(Freshness::Now).await?.iter().any(|source| source.name == name) {

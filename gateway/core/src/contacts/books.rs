@@ -118,7 +118,7 @@ impl AddressBooks {
     /// [`StoreError::NeedsUpgrade`].
     pub fn check_level(&self, owner: BookOwner) -> Result<(), StoreError> {
         let levels = self.store.store().levels();
-        if levels.of(owner.place().0) < Level::FIFTH {
+        if levels.of(owner.place().0) < Level::CONTACTS {
             return Err(StoreError::NeedsUpgrade { nodes: levels.outdated().to_vec() });
         }
         Ok(())

@@ -113,7 +113,7 @@ pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
 
 /// Brings the cards up to date. Without a result, the next run compares all cards.
 async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<Progress>, BookError> {
-    if books.store.store().level(GroupId::DIRECTORY) < Level::SEVENTH {
+    if books.store.store().level(GroupId::DIRECTORY) < Level::CHANGES {
         return update_all(books).await.map(|_| None);
     }
     let mut progress = progress.filter(|progress| progress.compared_all.elapsed() < COMPARE_ALL_AFTER);

@@ -154,7 +154,7 @@ async fn hold_new_mail_in(
     if shard == account.group {
         commands.push(Command::Outbound(OutboundCommand::HoldSender(account.id, is_held)));
     }
-    if client.store().level(shard) >= Level::SEVENTH {
+    if client.store().level(shard) >= Level::FORWARDING_HOLD {
         commands.push(Command::Outbound(OutboundCommand::HoldForwarding(account.id, account.address.clone(), is_held)));
     }
     if commands.is_empty() { Ok(()) } else { client.execute(shard, commands).await.map(drop) }
@@ -213,10 +213,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hold_needs_only_the_shard_of_the_account() {
-        let (shards, accounts) = Shards::with_directory(Level::SEVENTH, 1);
+        let (shards, accounts) = Shards::with_directory(Level::FORWARDING_HOLD, 1);
         let (client, account) = (StoreClient::new(shards.clone()), &accounts[0]);
         for shard in [1, 2].map(GroupId::new) {
-            shards.apply(shard, vec![Command::RaiseLevel(Level::SEVENTH)]);
+            shards.apply(shard, vec![Command::RaiseLevel(Level::FORWARDING_HOLD)]);
         }
         for shard in [1, 2].map(GroupId::new) {
             *shards.broken.lock() = Some(shard);

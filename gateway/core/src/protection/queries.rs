@@ -15,13 +15,13 @@ impl StoreClient {
     /// Whether all stores know counters, bans and restrictions.
     #[must_use]
     pub fn supports_protection(&self) -> bool {
-        self.supports_screening(GroupId::DIRECTORY)
+        self.store().level(GroupId::DIRECTORY) >= Level::PROTECTION
     }
 
     /// Whether a shard knows Junk, the quarantine and header fields of outbound mail.
     #[must_use]
     pub fn supports_screening(&self, group: GroupId) -> bool {
-        self.store().level(group) >= Level::SIXTH
+        self.store().level(group) >= Level::SCREENING
     }
 
     /// Any query about protection.

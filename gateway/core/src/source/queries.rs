@@ -22,13 +22,13 @@ impl StoreClient {
     /// Whether all stores know about sources. Until then there are none, and they must not be queried.
     #[must_use]
     pub fn supports_sources(&self) -> bool {
-        self.store().level(GroupId::DIRECTORY) >= Level::FIFTH
+        self.store().level(GroupId::DIRECTORY) >= Level::SOURCES
     }
 
     /// Whether all stores know rules for senders and trusted routes.
     #[must_use]
     pub fn supports_sender_rules(&self) -> bool {
-        self.store().level(GroupId::DIRECTORY) >= Level::SEVENTH
+        self.store().level(GroupId::DIRECTORY) >= Level::SENDER_RULES
     }
 
     /// Any query about sources.
@@ -72,7 +72,7 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn publication(&self, name: &SourceName) -> Result<Option<String>, StoreError> {
-        if self.store().level(GroupId::DIRECTORY) < Level::FIFTH {
+        if self.store().level(GroupId::DIRECTORY) < Level::SOURCES {
             return Ok(None);
         }
         match self.query_source(SourceQuery::Publication(name.clone()), Freshness::Now).await? {

@@ -267,7 +267,7 @@ impl Connection {
     pub(crate) fn postponed(&self, group: GroupId, verdict: Verdict) -> Verdict {
         let is_reply = verdict.answer_is_remote
             && matches!(verdict.outcome, Outcome::TemporaryAnswer | Outcome::TemporaryConnection);
-        let is_limited = || self.core.client.store().level(group) >= Level::THIRD;
+        let is_limited = || self.core.client.store().level(group) >= Level::DELIVERY_TIME;
         if is_reply && is_postponement(verdict.status, &verdict.answer) && is_limited() {
             return Verdict { outcome: Outcome::NotTried { again_after: POSTPONED_SECONDS }, ..verdict };
         }

@@ -49,7 +49,7 @@ pub(crate) async fn run(
         return move_all(session, selected, &selection, target.id).await;
     }
     let (mailbox, uids) = (selected.view.mailbox, selection.uid_set(selected.view.uids()));
-    let map = if selection.count() as u64 > MESSAGES_PER_REQUEST_MAX && account.has_level(Level::SECOND) {
+    let map = if selection.count() as u64 > MESSAGES_PER_REQUEST_MAX && account.has_level(Level::COPY_STEPS) {
         copy_in_steps(session, account, AccountCommand::BeginCopy { mailbox, uids, to: target.id }).await?
     } else {
         uids_of(account.change(AccountCommand::Copy { mailbox, uids, to: target.id }).await)?

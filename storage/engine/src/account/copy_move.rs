@@ -32,7 +32,7 @@ pub(super) fn copy_messages(
     let found = instances::all(&change.tx.view(), change.keys, from, uids)?;
     // In groups of the first level the leader checks the limit before it proposes the command, because replicas of the
     // first release apply it without a limit.
-    if level::level(&change.tx.view())? >= Level::SECOND {
+    if level::level(&change.tx.view())? >= Level::COPY_STEPS {
         copies::check_limit(change, found.len() as u64)?;
     }
     junk::train(change, (from, to), found.iter().map(|(_, instance)| instance.email))?;

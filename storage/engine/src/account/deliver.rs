@@ -56,7 +56,7 @@ fn deliver_to(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver, to: &Delive
         emails::check_quota(&change, &[incoming])?;
     }
     let mailbox = match to.folder.as_deref() {
-        Some(JUNK_FOLDER) if level::level(&change.tx.view())? >= Level::SIXTH => junk::mailbox(&mut change)?,
+        Some(JUNK_FOLDER) if level::level(&change.tx.view())? >= Level::SCREENING => junk::mailbox(&mut change)?,
         name => folder(&change, name)?,
     };
     let mut mailbox = Mailbox::open(&change, mailbox)?;

@@ -48,7 +48,7 @@ pub(super) fn train(
     (from, to): (MailboxId, MailboxId),
     emails: impl Iterator<Item = EmailId>,
 ) -> Result<(), EngineError> {
-    if from == to || level::level(&change.tx.view())? < Level::SIXTH {
+    if from == to || level::level(&change.tx.view())? < Level::SCREENING {
         return Ok(());
     }
     let is_spam = match (mailboxes::row(change, from)?.special_use, mailboxes::row(change, to)?.special_use) {

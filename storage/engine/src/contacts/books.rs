@@ -103,7 +103,7 @@ pub(super) fn delete(change: &mut Change<'_, '_>, name: &str) -> Step<BookReply>
 /// After changes were lost: the counter jumps, and all readers begin anew. `None`: the company.
 pub(crate) fn recover(tx: &mut Tx<'_>, account: Option<AccountId>) -> Result<(), EngineError> {
     let keys = Keys::new(tx.view().space(), account);
-    if crate::level::level(&tx.view())? < securanet_model::level::Level::FIFTH {
+    if crate::level::level(&tx.view())? < securanet_model::level::Level::CONTACTS {
         return Ok(());
     }
     let mut totals: Totals = tx.get_record(&keys.of(Kind::Totals))?.unwrap_or_default();

@@ -62,7 +62,7 @@ struct State {
 
 /// Records what a command has changed since its savepoint.
 pub(super) fn follow(tx: &mut Tx<'_>, since: &Savepoint) -> Result<(), EngineError> {
-    if level::level(&tx.view())? < Level::SEVENTH {
+    if level::level(&tx.view())? < Level::CHANGES {
         return Ok(());
     }
     let mut subjects = Vec::new();
@@ -74,7 +74,7 @@ pub(super) fn follow(tx: &mut Tx<'_>, since: &Savepoint) -> Result<(), EngineErr
 
 /// Records a change of the book with the details of accounts.
 pub(crate) fn follow_details(tx: &mut Tx<'_>, command: &BookCommand) -> Result<(), EngineError> {
-    if level::level(&tx.view())? < Level::SEVENTH {
+    if level::level(&tx.view())? < Level::CHANGES {
         return Ok(());
     }
     let subject = match command {
@@ -88,7 +88,7 @@ pub(crate) fn follow_details(tx: &mut Tx<'_>, command: &BookCommand) -> Result<(
 
 /// Invalidates all cursors: their readers may know changes that were lost.
 pub(super) fn recover(tx: &mut Tx<'_>) -> Result<(), EngineError> {
-    if level::level(&tx.view())? < Level::SEVENTH {
+    if level::level(&tx.view())? < Level::CHANGES {
         return Ok(());
     }
     let last = state(&tx.view())?.last + JUMP;
@@ -157,7 +157,7 @@ fn row_key(view: &ReadView<'_>, number: u64) -> Key {
 fn subjects(view: &ReadView<'_>, after: Option<Cursor>, too_wide: &Subject) -> Result<Changed<Subject>, EngineError> {
     let State { floor, last } = state(view)?;
     let unknown = Changed { rows: None, cursor: Cursor::new(last), has_more: false };
-    let is_recorded = level::level(view)? >= Level::SEVENTH;
+    let is_recorded = level::level(view)? >= Level::CHANGES;
     let Some(after) = after.filter(|after| is_recorded && (floor..=last).contains(&after.get())) else {
         return Ok(unknown);
     };

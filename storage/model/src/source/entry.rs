@@ -160,7 +160,7 @@ pub enum Relations {
         owner: Option<Address>,
         /// Its members.
         members: Vec<Address>,
-        /// A sender must meet each of these: its own, and those of nested lists. From `Level::SEVENTH` on, runs write
+        /// A sender must meet each of these: its own, and those of nested lists. From `Level::SENDER_RULES` on, runs write
         /// [`super::SenderRules`] instead.
         restrictions: Vec<Restriction>,
     },

@@ -96,9 +96,9 @@ impl SourceCommand {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
-            Self::TrustRoute(..) => Level::SEVENTH,
-            Self::Sync(_, _, change) if matches!(**change, SyncChange::PutSenderRules(..)) => Level::SEVENTH,
-            _ => Level::FIFTH,
+            Self::TrustRoute(..) => Level::SENDER_RULES,
+            Self::Sync(_, _, change) if matches!(**change, SyncChange::PutSenderRules(..)) => Level::SENDER_RULES,
+            _ => Level::SOURCES,
         }
     }
 
@@ -158,7 +158,7 @@ pub enum SourceQuery {
     Local(Option<Address>),
     /// The OU in which local accounts are published.
     Publication(SourceName),
-    /// What applies to one sender's mail for a local address. From [`Level::SEVENTH`] on, like all that follow.
+    /// What applies to one sender's mail for a local address. From [`Level::SENDER_RULES`] on, like all that follow.
     Admission(Address, MailSender),
     /// A page of the rules for senders after this entry, sorted by id; an empty page is the last.
     SenderRules(SourceName, Option<EntryId>),

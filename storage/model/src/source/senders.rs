@@ -1,4 +1,4 @@
-//! The senders that an entry accepts, from [`Level::SEVENTH`](crate::level::Level::SEVENTH) on.
+//! The senders that an entry accepts, from [`Level::SENDER_RULES`](crate::level::Level::SENDER_RULES) on.
 
 use serde::{Deserialize, Serialize};
 

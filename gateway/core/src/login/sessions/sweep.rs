@@ -2,7 +2,7 @@
 //!
 //! The directory's table of changes names them in one query. Logins since the last sweep are queried too, because the
 //! change of their account may have been read before they were registered. Without a valid cursor all accounts are
-//! queried, thousands in one query. Below [`Level::SEVENTH`] each account takes a query, but only the first asks the
+//! queried, thousands in one query. Below [`Level::CHANGES`] each account takes a query, but only the first asks the
 //! leader for its index.
 //!
 //! Queries are repeated until there is an answer: an unavailable directory must not end sessions.
@@ -44,7 +44,7 @@ pub(super) struct Sweep<'a> {
 impl Sweep<'_> {
     /// Returns the cursor for the next sweep.
     pub(super) async fn run(&self, after: Option<Cursor>) -> Option<Cursor> {
-        if self.client.store().level(GroupId::DIRECTORY) < Level::SEVENTH {
+        if self.client.store().level(GroupId::DIRECTORY) < Level::CHANGES {
             self.query_one_by_one().await;
             return None;
         }

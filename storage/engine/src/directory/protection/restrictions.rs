@@ -40,7 +40,7 @@ pub(in super::super) fn follow(
 ) -> Result<(), EngineError> {
     use DirectoryCommand as C;
     match command {
-        _ if level::level(&tx.view())? < Level::SIXTH => Ok(()),
+        _ if level::level(&tx.view())? < Level::PROTECTION => Ok(()),
         C::SetForwarding { account, .. } => update(tx, *account, |row| row.forwarding_changed = Some(clock)),
         C::GrantSending(grant) => update(tx, grant.account, |row| row.grants_changed = Some(clock)),
         C::RemoveAppPassword { account, id } => {

@@ -1,6 +1,6 @@
 //! Limits for waiting that uses up no retry: during local faults, and while the remote server postpones the message.
 //!
-//! Both are reported as *not tried*; a reply of the remote server makes the difference. In groups from [`Level::THIRD`]
+//! Both are reported as *not tried*; a reply of the remote server makes the difference. In groups from [`Level::DELIVERY_TIME`]
 //! on, neither lasts forever:
 //!
 //! - **Local fault** (no route, no resolver, unreadable content ...). The recipient fails when its delivery time has
@@ -93,7 +93,7 @@ impl DeliveryTime {
 impl Change<'_, '_> {
     /// The delivery time of a recipient that was just tried; `None` if the group's level has no such limits.
     pub(super) fn delivery_time(&self, place: RecipientId) -> Result<Option<DeliveryTime>, EngineError> {
-        if level::level(&self.tx.view())? < Level::THIRD {
+        if level::level(&self.tx.view())? < Level::DELIVERY_TIME {
             return Ok(None);
         }
         let stored = self.tx.get_record(&self.keys.delivery_time(place))?;

@@ -40,7 +40,7 @@ fn intend_one(change: &mut Change<'_, '_>, epoch: u64, place: RecipientId, attem
         State::Sending { epoch: holder, .. } if holder == epoch => false,
         _ => return Ok(false),
     };
-    if is_first || level::level(&change.tx.view())? >= Level::THIRD {
+    if is_first || level::level(&change.tx.view())? >= Level::DELIVERY_TIME {
         row.state = State::Sending { epoch, since: change.clock };
         change.store(place, &row);
     }

@@ -9,8 +9,8 @@ pub mod protection;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::catalogue::{CATALOGUE, REPLACE_AFTER};
-use crate::{AccountId, DomainId, DomainName, level::Level, sending::Network};
+pub use self::catalogue::{CATALOGUE, REPLACE_AFTER, level};
+use crate::{AccountId, DomainId, DomainName, sending::Network};
 
 /// Type of a policy's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -158,17 +158,6 @@ pub fn find(key: &str) -> Option<&'static Policy> {
     CATALOGUE.iter().find(|policy| policy.key == key)
 }
 
-/// The level from which a group knows the policy with this key.
-#[must_use]
-pub fn level(key: &str) -> Level {
-    match key.split_once('.') {
-        Some(("source" | "contacts", _)) => Level::FIFTH,
-        Some(("filter", "phishing" | "spam_signature" | "unwanted_program")) => Level::SEVENTH,
-        Some(("filter" | "protection", _)) => Level::SIXTH,
-        _ => Level::FIRST,
-    }
-}
-
 impl Policy {
     /// A policy that domains and accounts can have too.
     const fn new(key: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Self {
@@ -269,6 +258,15 @@ mod tests {
         for (text, seconds) in cases {
             assert_eq!(seconds_of(text).as_deref(), seconds, "{text:?}");
         }
+    }
+
+    /// Replicas of earlier releases decide by these levels, so they never change.
+    #[test]
+    fn levels_of_released_policies_are_frozen() {
+        let count = |number| CATALOGUE.iter().filter(|policy| level(policy.key).get() == number).count();
+        assert_eq!([1, 5, 6, 7].map(count), [15, 10, 32, 3]);
+        let keys = ["queue.retry_after", "contacts.collect", "filter.malware", "filter.phishing", "no.such"];
+        assert_eq!(keys.map(|key| level(key).get()), [1, 5, 6, 7, 1]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The list of all policies.
 
 use super::{Kind, Policy, filter, protection};
-use crate::{contacts, source};
+use crate::{contacts, level::Level, source};
 
 /// The policy for how long an unreachable store keeps its votes.
 pub const REPLACE_AFTER: &str = "cluster.replace_after";
@@ -9,7 +9,36 @@ pub const REPLACE_AFTER: &str = "cluster.replace_after";
 const RETRY_SECONDS_MAX: u32 = 30 * 86_400;
 
 /// All policies, sorted by key.
-pub const CATALOGUE: &[Policy] = &[
+pub const CATALOGUE: &[Policy] = &{
+    let mut policies = [ENTRIES[0].policy; ENTRIES.len()];
+    let mut at = 0;
+    while at < policies.len() {
+        policies[at] = ENTRIES[at].policy;
+        at += 1;
+    }
+    policies
+};
+
+/// A policy with the level from which a group knows it.
+struct Entry {
+    policy: Policy,
+    level: Level,
+}
+
+impl Policy {
+    const fn since(self, level: Level) -> Entry {
+        Entry { policy: self, level }
+    }
+}
+
+/// The level from which a group knows the policy with this key. An unknown key is refused at every level.
+#[must_use]
+pub fn level(key: &str) -> Level {
+    ENTRIES.iter().find(|entry| entry.policy.key == key).map_or(Level::FIRST, |entry| entry.level)
+}
+
+/// Sorted by key.
+const ENTRIES: &[Entry] = &[
     Policy {
         key: "account.app_passwords",
         kind: Kind::Boolean,
@@ -18,7 +47,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether app passwords may be used to log in",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: REPLACE_AFTER,
         kind: Kind::Durations { count_min: 1, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
@@ -27,7 +56,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "time, at least 10s, for which a store may be unreachable before other stores take over its votes",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: contacts::ANONYMOUS_NETWORKS,
         kind: Kind::Networks,
@@ -36,7 +65,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "networks, such as those of printers, that may search the company address list by LDAP without a login",
-    },
+    }.since(Level::CONTACTS),
     Policy {
         key: contacts::COLLECT,
         kind: Kind::Boolean,
@@ -45,7 +74,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether external recipients of submitted mail are added to the address book Collected addresses",
-    },
+    }.since(Level::CONTACTS),
     Policy {
         key: contacts::COMPANY_LIST,
         kind: Kind::Word(&["all", "domain", "none"]),
@@ -54,7 +83,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "the part of the company address list that an account sees; domain: entries of its own domain and of no domain",
-    },
+    }.since(Level::CONTACTS),
     Policy {
         key: contacts::EXCHANGE_HOST,
         kind: Kind::Host,
@@ -63,7 +92,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: false,
         about: "host to which Autodiscover refers users whose mailbox is on Exchange",
-    },
+    }.since(Level::CONTACTS),
     Policy {
         key: contacts::SYNC_CARDS_MAX,
         kind: Kind::Number { min: 0, max: contacts::COMPANY_CARDS_MAX },
@@ -72,30 +101,30 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "size above which the company address list can be searched but not synchronised",
-    },
-    filter::AUTHSERV_ID,
-    filter::BLOCKED_TYPE,
-    filter::BLOCKED_TYPES,
-    filter::DMARC_FAIL,
-    filter::DMARC_REJECT,
-    filter::DMARC_REPORTS,
-    filter::DNS_ERROR,
-    filter::ENCRYPTED_ARCHIVE,
-    filter::EXEMPT_DOMAINS,
-    filter::EXEMPT_NETWORKS,
-    filter::FORGED_OWN_DOMAIN,
-    filter::GREYLIST,
-    filter::INVALID_FROM,
-    filter::JUNK_IN_INBOX,
-    filter::LARGE_HEADER,
-    filter::MACROS,
-    filter::MALWARE,
-    filter::PHISHING,
-    filter::SPAM_JUNK_SCORE,
-    filter::SPAM_REJECT_SCORE,
-    filter::SPAM_SIGNATURE,
-    filter::TRUSTED_SEALERS,
-    filter::UNWANTED_PROGRAM,
+    }.since(Level::CONTACTS),
+    filter::AUTHSERV_ID.since(Level::SCREENING),
+    filter::BLOCKED_TYPE.since(Level::SCREENING),
+    filter::BLOCKED_TYPES.since(Level::SCREENING),
+    filter::DMARC_FAIL.since(Level::SCREENING),
+    filter::DMARC_REJECT.since(Level::SCREENING),
+    filter::DMARC_REPORTS.since(Level::SCREENING),
+    filter::DNS_ERROR.since(Level::SCREENING),
+    filter::ENCRYPTED_ARCHIVE.since(Level::SCREENING),
+    filter::EXEMPT_DOMAINS.since(Level::SCREENING),
+    filter::EXEMPT_NETWORKS.since(Level::SCREENING),
+    filter::FORGED_OWN_DOMAIN.since(Level::SCREENING),
+    filter::GREYLIST.since(Level::SCREENING),
+    filter::INVALID_FROM.since(Level::SCREENING),
+    filter::JUNK_IN_INBOX.since(Level::SCREENING),
+    filter::LARGE_HEADER.since(Level::SCREENING),
+    filter::MACROS.since(Level::SCREENING),
+    filter::MALWARE.since(Level::SCREENING),
+    filter::PHISHING.since(Level::SIGNATURE_CLASSES),
+    filter::SPAM_JUNK_SCORE.since(Level::SCREENING),
+    filter::SPAM_REJECT_SCORE.since(Level::SCREENING),
+    filter::SPAM_SIGNATURE.since(Level::SIGNATURE_CLASSES),
+    filter::TRUSTED_SEALERS.since(Level::SCREENING),
+    filter::UNWANTED_PROGRAM.since(Level::SIGNATURE_CLASSES),
     Policy {
         key: "login.scram",
         kind: Kind::Boolean,
@@ -104,19 +133,19 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: false,
         about: "whether a SCRAM-SHA-256 verifier is stored in addition to the argon2id one when a password is set",
-    },
-    protection::ACCOUNT_FAILURES_PER_DAY,
-    protection::ADDRESS_FAILURES_PER_DAY,
-    protection::ALLOWED_NETWORKS,
-    protection::COMPROMISE_ACTION,
-    protection::MESSAGES_PER_HOUR,
-    protection::NETWORK_FAILURES_PER_DAY,
-    protection::NETWORKS_PER_HOUR,
-    protection::RECIPIENTS_PER_HOUR,
-    protection::REQUIRE_APP_PASSWORD,
-    protection::SPAM_PER_HOUR,
-    protection::UNKNOWN_RECIPIENTS_PER_HOUR,
-    protection::UNUSUAL_RECIPIENTS_PER_HOUR,
+    }.since(Level::FIRST),
+    protection::ACCOUNT_FAILURES_PER_DAY.since(Level::PROTECTION),
+    protection::ADDRESS_FAILURES_PER_DAY.since(Level::PROTECTION),
+    protection::ALLOWED_NETWORKS.since(Level::PROTECTION),
+    protection::COMPROMISE_ACTION.since(Level::PROTECTION),
+    protection::MESSAGES_PER_HOUR.since(Level::PROTECTION),
+    protection::NETWORK_FAILURES_PER_DAY.since(Level::PROTECTION),
+    protection::NETWORKS_PER_HOUR.since(Level::PROTECTION),
+    protection::RECIPIENTS_PER_HOUR.since(Level::PROTECTION),
+    protection::REQUIRE_APP_PASSWORD.since(Level::PROTECTION),
+    protection::SPAM_PER_HOUR.since(Level::PROTECTION),
+    protection::UNKNOWN_RECIPIENTS_PER_HOUR.since(Level::PROTECTION),
+    protection::UNUSUAL_RECIPIENTS_PER_HOUR.since(Level::PROTECTION),
     Policy {
         key: "queue.double_bounce",
         kind: Kind::Word(&["drop", "postmaster"]),
@@ -125,7 +154,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "action for a bounce that cannot be delivered: count and drop it, or notify the postmaster",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "queue.no_such_domain_retry_after",
         kind: Kind::Durations { count_min: 0, count_max: 32, seconds_max: RETRY_SECONDS_MAX },
@@ -134,7 +163,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "delays before the retries of mail for a domain that is missing or has no mail host; then the mail bounces",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "queue.retry_after",
         kind: Kind::Durations { count_min: 0, count_max: 32, seconds_max: RETRY_SECONDS_MAX },
@@ -143,7 +172,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "delays before the retries of mail that a destination did not accept; after the last retry the mail bounces",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "queue.warn_after",
         kind: Kind::Durations { count_min: 0, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
@@ -152,7 +181,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "age of an undelivered message at which its sender gets a delay notice; empty: never",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "smtp.over_quota_reply",
         kind: Kind::Word(&["452", "552"]),
@@ -161,7 +190,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "reply to RCPT for an account over quota: with 452 the sender retries, with 552 the message bounces at once",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "smtp.subaddress_folder",
         kind: Kind::Boolean,
@@ -170,7 +199,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether mail for user+folder@domain is delivered to that folder if it exists",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "smtp.success_reports",
         kind: Kind::Boolean,
@@ -179,7 +208,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "whether unauthenticated senders get a delivery notification on success (DSN) if they request it",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: source::CACHED_VERIFIER_LIFETIME,
         kind: Kind::Number { min: 0, max: 720 },
@@ -188,7 +217,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "time after a login in which its password is accepted while the source does not respond; 0: never",
-    },
+    }.since(Level::SOURCES),
     Policy {
         key: source::MAIL_AFTER_LEAVING,
         kind: Kind::Boolean,
@@ -197,7 +226,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether a user who is disabled or missing in the source still receives mail; shared mailboxes always do",
-    },
+    }.since(Level::SOURCES),
     Policy {
         key: source::OFFER_SCRAM,
         kind: Kind::Boolean,
@@ -206,7 +235,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: false,
         per_account: false,
         about: "whether SCRAM is offered although a source exists; clients that choose it cannot log in to linked accounts",
-    },
+    }.since(Level::SOURCES),
     Policy {
         key: source::RETENTION,
         kind: Kind::Number { min: 1, max: 36_500 },
@@ -215,7 +244,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "time until the account of a user who is missing in the source is removed with its mail",
-    },
+    }.since(Level::SOURCES),
     Policy {
         key: source::VERIFY_RECIPIENTS,
         kind: Kind::Boolean,
@@ -224,7 +253,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: false,
         about: "whether mail for an unknown address is relayed to Exchange if Exchange accepts the address at RCPT",
-    },
+    }.since(Level::SOURCES),
     Policy {
         key: "submission.address_literals",
         kind: Kind::Word(&["refuse", "send"]),
@@ -233,7 +262,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether mail for address literals, such as user@[192.0.2.9], is refused or sent",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "submission.copy_to_sent",
         kind: Kind::Boolean,
@@ -242,7 +271,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether submitted mail is also stored in the account's Sent mailbox; a client's own upload then reuses that copy",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "submission.hide_client",
         kind: Kind::Boolean,
@@ -251,7 +280,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "whether the Received field of submitted mail omits the client's address",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "submission.messages_per_hour",
         kind: Kind::Number { min: 0, max: 1_000_000 },
@@ -260,7 +289,7 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "messages that an account may submit per hour at each gateway; 0: unlimited",
-    },
+    }.since(Level::FIRST),
     Policy {
         key: "submission.recipients_per_hour",
         kind: Kind::Number { min: 0, max: 10_000_000 },
@@ -269,5 +298,5 @@ pub const CATALOGUE: &[Policy] = &[
         per_domain: true,
         per_account: true,
         about: "recipients that an account may send to per hour at each gateway; 0: unlimited",
-    },
+    }.since(Level::FIRST),
 ];

@@ -20,13 +20,12 @@ use securanet_gateway::{
         Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
         content::{HeaderChange, Ingested, Sealed},
-        delivery::{DeliverTo, FanOut, QueueCommand},
+        delivery::DeliverTo,
         directory::{DirectoryCommand, DirectoryReply},
         level::Levels,
         limits::{COMMIT_TIMEOUT_MILLIS, PAGE_SIZE_BYTES_MAX},
-        outbound::{OutboundAnswer, OutboundCommand, OutboundQuery},
+        outbound::{OutboundAnswer, OutboundQuery},
         request::Topic,
-        screening::ScreeningCommand,
     },
     store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client, origin::Origin},
 };
@@ -138,33 +137,10 @@ pub(crate) async fn commit(groups: &Groups, command: DirectoryCommand) -> anyhow
     }
 }
 
-fn seal_prefixes(recipients: &mut [DeliverTo]) -> Result<(), StoreError> {
-    for recipient in recipients {
-        let prefix = std::mem::replace(&mut recipient.prefix, Sealed::plain(1, Vec::new()));
-        recipient.prefix = seal::seal_prefix(prefix).map_err(store_error)?;
-    }
+fn seal_prefix(recipient: &mut DeliverTo) -> Result<(), StoreError> {
+    let prefix = std::mem::replace(&mut recipient.prefix, Sealed::plain(1, Vec::new()));
+    recipient.prefix = seal::seal_prefix(prefix).map_err(store_error)?;
     Ok(())
-}
-
-fn seal_fan_out(fan_out: &mut FanOut) -> Result<(), StoreError> {
-    fan_out.targets.iter_mut().try_for_each(|target| seal_prefixes(&mut target.to))
-}
-
-fn seal_command(command: &mut Command) -> Result<(), StoreError> {
-    match command {
-        Command::Deliver(deliver) => seal_prefixes(&mut deliver.to),
-        Command::Queue(QueueCommand::FanOut(fan_out)) => seal_fan_out(fan_out),
-        Command::Outbound(
-            OutboundCommand::Accept(acceptance)
-            | OutboundCommand::AcceptWithFields(acceptance, _)
-            | OutboundCommand::Report { message: Some(acceptance), .. },
-        ) => acceptance.fan_out.iter_mut().try_for_each(seal_fan_out),
-        Command::Screening(ScreeningCommand::Quarantine(message)) => {
-            message.1.acceptances.iter_mut().flat_map(|acceptance| &mut acceptance.fan_out).try_for_each(seal_fan_out)
-        }
-        Command::Screening(ScreeningCommand::Announce(.., Some(notice))) => seal_fan_out(notice),
-        _ => Ok(()),
-    }
 }
 
 /// Decrypts summaries. They may have been compressed to a hundredth, so the size of a page is limited again here: rows that
@@ -199,7 +175,7 @@ async fn blocking<T: Send + 'static>(
 impl Store for ReplicatedStore {
     fn execute(&self, mut request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
         Box::pin(async move {
-            request.commands.iter_mut().try_for_each(seal_command)?;
+            request.commands.iter_mut().try_for_each(|command| command.local_recipients().try_for_each(seal_prefix))?;
             let (replies, index) = self.groups.execute(request).await?;
             Ok(Executed { replies, index })
         })

@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::async_runtime::watch::WatchReceiver;
-use securanet_model::{BlobId, Execute, StoreError, content::BlobRef};
+use securanet_model::{BlobId, Command, Execute, StoreError, content::BlobRef};
 use securanet_wire::replication::HAVE_BLOBS_MAX;
 use tokio::time::timeout;
 
-use crate::{group::Group, leader::Leader, metric, types::messages_of};
+use crate::{group::Group, leader::Leader, metric};
 
 /// Smaller content is sent with its entry: at 2 Mbit/s it delays others for about a second, and would not be worth a
 /// round trip.
@@ -87,7 +87,7 @@ pub(crate) fn is_large(request: &Execute) -> bool {
 
 /// The blobs that a request names.
 pub(crate) fn named_by(request: &Execute) -> impl Iterator<Item = &BlobRef> {
-    request.commands.iter().flat_map(messages_of).flat_map(|message| &message.blobs)
+    request.commands.iter().flat_map(Command::messages).flat_map(|message| &message.blobs)
 }
 
 /// The blobs that are to be sent ahead, and their size; none when it is small.

@@ -22,7 +22,6 @@ use crate::{
     network::Network,
     runtime,
     settings::Clock,
-    types::messages_of,
 };
 
 /// Routes requests and queries to groups, and checks requests.
@@ -131,7 +130,7 @@ impl Router {
     /// Leases the blobs of a request that are here; returns the others. A node that forwards a request leases them too:
     /// the leader fetches them from it.
     pub(crate) async fn lease_local_blobs(&self, request: &Execute) -> Result<Vec<BlobId>, StoreError> {
-        let messages = request.commands.iter().flat_map(messages_of);
+        let messages = request.commands.iter().flat_map(Command::messages);
         let named: Vec<BlobId> = messages.flat_map(|message| message.blobs.iter().map(|blob| blob.id)).collect();
         if named.is_empty() {
             return Ok(named);

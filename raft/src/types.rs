@@ -21,15 +21,10 @@ use openraft::{
     type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf},
 };
 use securanet_model::{
-    BlobId, Command, Reply,
-    account::AccountCommand,
-    contacts::BookCommand,
+    BlobId, Reply,
     content::NewMessage,
-    delivery::QueueCommand,
-    outbound::{Acceptance, OutboundCommand},
     record::{self, RecordError},
     request::Proposal,
-    screening::ScreeningCommand,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -137,60 +132,9 @@ pub(crate) fn blobs_named(proposal: &Proposal) -> Vec<BlobId> {
     let mut blobs = BTreeSet::new();
     let mut take = |message: &NewMessage| blobs.extend(message.blobs.iter().map(|blob| blob.id));
     for command in proposal.requests.iter().flat_map(|request| &request.commands) {
-        messages_of(command).for_each(&mut take);
+        command.messages().for_each(&mut take);
     }
     blobs.into_iter().collect()
-}
-
-/// The messages that a command adds.
-pub(crate) fn messages_of(command: &Command) -> Box<dyn Iterator<Item = &NewMessage> + '_> {
-    match command {
-        Command::Deliver(deliver) => Box::new(std::iter::once(&deliver.message)),
-        Command::Account(_, command) => messages_of_account(command),
-        Command::Queue(QueueCommand::FanOut(fan_out)) => Box::new(std::iter::once(&fan_out.message)),
-        Command::Outbound(OutboundCommand::Accept(acceptance) | OutboundCommand::AcceptWithFields(acceptance, _)) => {
-            Box::new(acceptance.messages())
-        }
-        Command::Screening(ScreeningCommand::Quarantine(message)) => {
-            Box::new(message.1.acceptances.iter().flat_map(Acceptance::messages))
-        }
-        Command::Screening(ScreeningCommand::Announce(.., Some(notice))) => Box::new(std::iter::once(&notice.message)),
-        Command::Outbound(OutboundCommand::Report { message: Some(acceptance), .. }) => Box::new(acceptance.messages()),
-        Command::Contacts(_, _, BookCommand::PutCard(_, card, _)) => {
-            Box::new(card.photo.iter().map(|photo| &photo.content))
-        }
-        Command::Directory(_)
-        | Command::Contacts(..)
-        | Command::Screening(_)
-        | Command::Queue(_)
-        | Command::Outbound(_)
-        | Command::Recover(_)
-        | Command::RaiseLevel(_) => Box::new(std::iter::empty()),
-    }
-}
-
-/// Lists every command, so that the blobs of a new one cannot be forgotten.
-fn messages_of_account(command: &AccountCommand) -> Box<dyn Iterator<Item = &NewMessage> + '_> {
-    match command {
-        AccountCommand::Append { messages, .. } => Box::new(messages.iter().map(|append| &append.message)),
-        AccountCommand::Import { message, .. } => Box::new(std::iter::once(&message.message)),
-        AccountCommand::KeepSent { message, .. } => Box::new(std::iter::once(&**message)),
-        AccountCommand::Provision { .. }
-        | AccountCommand::Remove
-        | AccountCommand::SetQuota(_)
-        | AccountCommand::CreateMailbox { .. }
-        | AccountCommand::DeleteMailbox { .. }
-        | AccountCommand::RenameMailbox { .. }
-        | AccountCommand::Subscribe { .. }
-        | AccountCommand::StoreFlags { .. }
-        | AccountCommand::Copy { .. }
-        | AccountCommand::Move { .. }
-        | AccountCommand::Expunge { .. }
-        | AccountCommand::BeginCopy { .. }
-        | AccountCommand::ContinueCopy { .. }
-        | AccountCommand::LockMaildrop { .. }
-        | AccountCommand::UnlockMaildrop { .. } => Box::new(std::iter::empty()),
-    }
 }
 
 impl fmt::Debug for Proposed {

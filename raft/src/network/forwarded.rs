@@ -11,9 +11,7 @@ use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use securanet_model::{Execute, content::Codec};
-
-use crate::types::messages_of;
+use securanet_model::{Command, Execute, content::Codec};
 
 /// Bytes of content that are stored of requests forwarded to other nodes, in total.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -104,7 +102,8 @@ impl Recent {
 }
 
 fn sealed_in(request: &Execute) -> impl Iterator<Item = &[u8]> {
-    let sealed = request.commands.iter().flat_map(messages_of).flat_map(|message| [&message.recipe, &message.summary]);
+    let sealed =
+        request.commands.iter().flat_map(Command::messages).flat_map(|message| [&message.recipe, &message.summary]);
     sealed.filter(|sealed| sealed.codec == Codec::Zstd).map(|sealed| sealed.bytes.as_slice())
 }
 

@@ -20,13 +20,11 @@ use openraft::{
 use securanet_engine::Applied;
 use securanet_kv::WriteBatch;
 use securanet_model::{
-    Command, Reply,
-    delivery::QueueCommand,
+    Reply,
     level::Level,
-    outbound::{OutboundCommand, OutboundReply},
+    outbound::OutboundReply,
     record,
     request::{Proposal, Topic},
-    screening::ScreeningCommand,
 };
 
 use crate::{
@@ -130,17 +128,7 @@ fn is_fenced(reply: &Reply) -> bool {
 /// Whether the proposal may have added an item to the group's queue.
 fn fans_out(proposal: &Proposal) -> bool {
     let mut commands = proposal.requests.iter().flat_map(|request| &request.commands);
-    commands.any(|command| match command {
-        Command::Queue(command) => matches!(command, QueueCommand::FanOut(_) | QueueCommand::Release { .. }),
-        Command::Screening(command) => matches!(command, ScreeningCommand::Release(_) | ScreeningCommand::Announce(..)),
-        Command::Outbound(OutboundCommand::Accept(acceptance) | OutboundCommand::AcceptWithFields(acceptance, _)) => {
-            !acceptance.fan_out.is_empty()
-        }
-        Command::Outbound(OutboundCommand::Report { message, .. }) => {
-            message.as_ref().is_some_and(|acceptance| !acceptance.fan_out.is_empty())
-        }
-        _ => false,
-    })
+    commands.any(|command| command.properties().fans_out)
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

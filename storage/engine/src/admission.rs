@@ -6,11 +6,12 @@
 
 use securanet_kv::Read;
 use securanet_model::{
-    AccountId, Command, GroupId, Reply,
+    AccountId, GroupId, Reply,
     account::{AccountRefusal, AccountReply},
     content::NewMessage,
     level::Level,
     limits::{MESSAGE_INSTANCES_MAX, MESSAGES_PER_REQUEST_MAX, REQUEST_ROWS_MAX},
+    properties::CostKind,
     request::Execute,
 };
 
@@ -59,16 +60,15 @@ pub fn admit(view: &dyn Read, space: Space, request: &Execute) -> Result<Admissi
     let view = ReadView::new(view, space);
     let (mut own, mut others, mut copied) = (0_u64, 0_u64, Copied::Few);
     for command in &request.commands {
-        match command {
-            Command::Account(account, command) if space.group != GroupId::DIRECTORY => {
-                let cost = account::cost(&view, account.id, command)?;
-                copied = copied.max(Copied::of(&view, account.id, &cost)?);
+        match command.properties().cost {
+            CostKind::Account(account, command) if space.group != GroupId::DIRECTORY => {
+                let cost = account::cost(&view, account, command)?;
+                copied = copied.max(Copied::of(&view, account, &cost)?);
                 own = own.saturating_add(cost.rows);
             }
-            Command::Deliver(deliver) => {
-                others += deliver.to.len() as u64 * delivery_rows(&deliver.message);
-            }
-            _ => others += OTHER_ROWS,
+            CostKind::Delivery(deliver) => others += deliver.to.len() as u64 * delivery_rows(&deliver.message),
+            // The directory group refuses the command of an account without reading a row.
+            CostKind::Bounded | CostKind::Account(..) => others += OTHER_ROWS,
         }
     }
     let limit = match copied {

@@ -35,14 +35,11 @@ use securanet_kv::{KvError, Read, WriteBatch};
 use securanet_model::{
     AccountId, Answer, Command, GroupId, Query, Reply, UnixMillis,
     account::{AccountRefusal, AccountReply},
-    contacts::{BookReply, Owner},
-    delivery::{DeliverReply, Delivered, QueueReply},
-    directory::DirectoryReply,
+    contacts::Owner,
+    delivery::{DeliverReply, Delivered},
     level::Level,
-    outbound::OutboundReply,
     record::RecordError,
     request::{Execute, Proposal, Recover, Topic},
-    screening::ScreeningReply,
 };
 
 use crate::tx::{ReadView, Tx};
@@ -116,7 +113,7 @@ fn apply_request(tx: &mut Tx<'_>, memory: &mut requests::Memory, request: &Execu
 fn apply_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<Reply, EngineError> {
     let savepoint = tx.savepoint();
     let reply = run_command(tx, clock, command)?;
-    if is_refusal(&reply) {
+    if reply.is_refusal() {
         tx.rollback(savepoint);
     } else {
         tx.release(savepoint);
@@ -163,29 +160,8 @@ fn is_done(reply: &Reply) -> bool {
         Reply::Deliver(DeliverReply::Outcomes(outcomes)) => {
             !outcomes.iter().any(|outcome| matches!(outcome, Delivered::Refused(_)))
         }
-        other => !is_refusal(other),
+        other => !other.is_refusal(),
     }
-}
-
-/// Whether the command was refused as a whole.
-const fn is_refusal(reply: &Reply) -> bool {
-    matches!(
-        reply,
-        Reply::Directory(DirectoryReply::Refused(_))
-            | Reply::Account(AccountReply::Refused(_))
-            | Reply::Deliver(DeliverReply::KeyRefused)
-            | Reply::Queue(QueueReply::WindowFull(_) | QueueReply::NotHeld)
-            | Reply::Outbound(
-                OutboundReply::WindowFull(_)
-                    | OutboundReply::LeaseEnded
-                    | OutboundReply::NoItem
-                    | OutboundReply::OutOfBounds
-            )
-            | Reply::Contacts(BookReply::Refused(_))
-            | Reply::Screening(ScreeningReply::NotFound | ScreeningReply::Full)
-            | Reply::Unknown
-            | Reply::WrongGroup
-    )
 }
 
 /// The clock of the group whose state `view` shows: the latest stamp of its entries; `None` before the first.

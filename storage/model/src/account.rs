@@ -8,6 +8,7 @@ use crate::{
     content::{NewMessage, Sealed},
     directory::Quota,
     level::Level,
+    properties::Messages,
 };
 
 /// A set of UIDs as sorted, disjoint, inclusive ranges.
@@ -299,6 +300,29 @@ impl AccountCommand {
             | Self::KeepSent { .. } => Level::FIRST,
         }
     }
+
+    pub(crate) fn messages(&self) -> Messages<'_> {
+        match self {
+            Self::Append { messages, .. } => Messages::Appended(messages),
+            Self::Import { message, .. } => Messages::One(&message.message),
+            Self::KeepSent { message, .. } => Messages::One(message),
+            Self::Provision { .. }
+            | Self::Remove
+            | Self::SetQuota(..)
+            | Self::CreateMailbox { .. }
+            | Self::DeleteMailbox { .. }
+            | Self::RenameMailbox { .. }
+            | Self::Subscribe { .. }
+            | Self::StoreFlags { .. }
+            | Self::Copy { .. }
+            | Self::Move { .. }
+            | Self::Expunge { .. }
+            | Self::LockMaildrop { .. }
+            | Self::UnlockMaildrop { .. }
+            | Self::BeginCopy { .. }
+            | Self::ContinueCopy { .. } => Messages::None,
+        }
+    }
 }
 
 /// Reason for refusing a change to an account. The account is unchanged.
@@ -385,6 +409,21 @@ pub enum AccountReply {
         /// Whether the copy is complete.
         ended: bool,
     },
+}
+
+impl AccountReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::Refused(..) => true,
+            Self::Done
+            | Self::Created(..)
+            | Self::Uids(..)
+            | Self::Stored { .. }
+            | Self::Expunged(..)
+            | Self::CopyBegun(..)
+            | Self::Copied { .. } => false,
+        }
+    }
 }
 
 /// A mailbox with its counters: all that STATUS, LIST and SELECT show, read in O(1).

@@ -9,6 +9,8 @@ use crate::{
     AccountId, Address, DomainName, EmailId,
     account::{AccountRef, AccountRefusal},
     content::NewMessage,
+    level::Level,
+    properties::{Messages, Properties},
 };
 
 /// Size of a card with its photo.
@@ -135,6 +137,18 @@ pub enum BookCommand {
     DeleteCard(String, Condition),
 }
 
+impl BookCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::PutCard(_, card, _) => {
+                let photo = card.photo.as_ref().map_or(Messages::None, |photo| Messages::One(&photo.content));
+                Properties::new(Level::CONTACTS, photo)
+            }
+            Self::Put { .. } | Self::Delete | Self::DeleteCard(..) => Properties::new(Level::CONTACTS, Messages::None),
+        }
+    }
+}
+
 /// The reply to a [`BookCommand`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum BookReply {
@@ -146,6 +160,15 @@ pub enum BookReply {
     Unchanged,
     /// Nothing was changed.
     Refused(BookRefusal),
+}
+
+impl BookReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::Refused(..) => true,
+            Self::Created | Self::Changed | Self::Unchanged => false,
+        }
+    }
 }
 
 /// Why a command or a query was refused.

@@ -10,6 +10,8 @@ use crate::{
     AccountId, EmailId, GroupId, KeyedHash, MailboxId, ReversePath, Uid, UnixMillis,
     account::{AccountRef, AccountRefusal},
     content::{NewMessage, Sealed},
+    level::Level,
+    properties::{LocalRecipients, Messages, Properties},
 };
 
 /// Identifies one delivery from a queue group to a target group.
@@ -91,6 +93,15 @@ pub enum DeliverReply {
     KeyRefused,
 }
 
+impl DeliverReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::KeyRefused => true,
+            Self::Outcomes(..) | Self::AlreadyApplied => false,
+        }
+    }
+}
+
 /// A message for accounts of several groups, queued in one group until all have received it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FanOut {
@@ -136,6 +147,23 @@ pub enum QueueCommand {
     /// Discards the message for a recipient on hold. After the last pending delivery and the last such recipient the
     /// queued message is removed.
     Discard(HeldKey),
+}
+
+impl QueueCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::FanOut(fan_out) => Properties::new(Level::FIRST, Messages::One(&fan_out.message)).fanning_out(true),
+            Self::Release { .. } => Properties::new(Level::FIRST, Messages::None).fanning_out(true),
+            Self::Settle { .. } | Self::Discard(..) => Properties::new(Level::FIRST, Messages::None),
+        }
+    }
+
+    pub(crate) fn local_recipients(&mut self) -> LocalRecipients<'_> {
+        match self {
+            Self::FanOut(fan_out) => LocalRecipients::Queued(fan_out),
+            Self::Settle { .. } | Self::Release { .. } | Self::Discard(..) => LocalRecipients::None,
+        }
+    }
 }
 
 /// Identifies a recipient on hold. It includes the account, so that an outdated key never matches another recipient.
@@ -192,6 +220,15 @@ pub enum QueueReply {
     Discarded,
     /// No such recipient is on hold: nothing was changed.
     NotHeld,
+}
+
+impl QueueReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::WindowFull(..) | Self::NotHeld => true,
+            Self::Queued(..) | Self::Settled | Self::Released(..) | Self::Discarded => false,
+        }
+    }
 }
 
 /// A delivery that the queue group's worker has to make.

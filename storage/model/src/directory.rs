@@ -7,9 +7,11 @@ use crate::{
     AccountId, Address, AppPasswordId, DomainId, DomainName, Epoch, GroupId, TenantId, UnixMillis,
     changes::{ChangesAnswer, ChangesQuery},
     dkim::{DkimAlgorithm, DkimKey, DkimState, PrivateKey, Selector},
+    level::Level,
     lifecycle::{EnrolmentSecret, Lifecycle, LifecycleCommand},
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
-    policy::{PolicyError, Scope},
+    policy::{self, PolicyError, Scope},
+    properties::{Messages, Properties},
     protection::{ProtectionAnswer, ProtectionCommand, ProtectionQuery},
     sending::{Grant, RelayGrant, SenderPermission},
     source::{SourceAnswer, SourceCommand, SourceQuery},
@@ -405,6 +407,53 @@ pub enum DirectoryCommand {
     Protection(Box<ProtectionCommand>),
 }
 
+impl DirectoryCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::SetPolicy { key, .. } => Properties::new(policy::level(key), Messages::None),
+            Self::Lifecycle(command) => command.properties(),
+            Self::Source(command) => command.properties(),
+            Self::Protection(command) => command.properties(),
+            Self::Initialise { .. }
+            | Self::CreateDomain { .. }
+            | Self::UpdateDomain { .. }
+            | Self::DeleteDomain { .. }
+            | Self::CreateAccount { .. }
+            | Self::UpdateAccount { .. }
+            | Self::DeleteAccount { .. }
+            | Self::SetPassword { .. }
+            | Self::AddAppPassword { .. }
+            | Self::RemoveAppPassword { .. }
+            | Self::CreateAlias(..)
+            | Self::DeleteAlias { .. }
+            | Self::PutList(..)
+            | Self::DeleteList { .. }
+            | Self::GrantSending(..)
+            | Self::RevokeSending(..)
+            | Self::PutRelay(..)
+            | Self::DeleteRelay { .. }
+            | Self::PutDkimKey { .. }
+            | Self::SetDkimState { .. }
+            | Self::DeleteDkimKey { .. }
+            | Self::PutStsPolicy(..)
+            | Self::CountTls(..)
+            | Self::TakeTlsReport { .. }
+            | Self::SettleTlsReport { .. }
+            | Self::SendTlsReports { .. }
+            | Self::SetForwarding { .. }
+            | Self::CreateAliasAnywhere(..)
+            | Self::PutListAnywhere(..)
+            | Self::SetAuthority(..)
+            | Self::FoundCluster(..)
+            | Self::PutJoinToken(..)
+            | Self::Join { .. }
+            | Self::UpdateNode(..)
+            | Self::SetNodeState { .. }
+            | Self::CreateAccountIn { .. } => Properties::new(Level::FIRST, Messages::None),
+        }
+    }
+}
+
 impl From<LifecycleCommand> for DirectoryCommand {
     fn from(command: LifecycleCommand) -> Self {
         Self::Lifecycle(command)
@@ -426,6 +475,15 @@ pub enum DirectoryReply {
     Refused(DirectoryRefusal),
     /// The node after the change.
     Node(Node),
+}
+
+impl DirectoryReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::Refused(..) => true,
+            Self::Done | Self::Domain(..) | Self::Account(..) | Self::AppPassword(..) | Self::Node(..) => false,
+        }
+    }
 }
 
 /// Reason for refusing a change to the directory. Nothing was changed.

@@ -12,9 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     GroupId,
-    directory::DirectoryCommand,
-    outbound::{Origin, OutboundCommand},
-    policy,
     request::{Command, Execute},
 };
 
@@ -88,37 +85,6 @@ impl Default for Level {
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
-    }
-}
-
-impl Command {
-    /// The lowest level at which a group may have this command in its log.
-    #[must_use]
-    pub fn level(&self) -> Level {
-        match self {
-            Self::Account(_, command) => command.level(),
-            Self::Directory(DirectoryCommand::Lifecycle(_)) => Level::FOURTH,
-            Self::Contacts(..) => Level::FIFTH,
-            Self::Directory(DirectoryCommand::Source(command)) => command.level(),
-            Self::Screening(_)
-            | Self::Directory(DirectoryCommand::Protection(_))
-            | Self::Outbound(OutboundCommand::AcceptWithFields(..) | OutboundCommand::HoldSender(..)) => Level::SIXTH,
-            Self::Outbound(OutboundCommand::HoldForwarding(..)) => Level::SEVENTH,
-            Self::Directory(DirectoryCommand::SetPolicy { key, .. }) => policy::level(key),
-            Self::Outbound(OutboundCommand::Accept(acceptance))
-            | Self::Outbound(OutboundCommand::Report { message: Some(acceptance), .. })
-                if acceptance.outbound.iter().any(|outbound| outbound.origin == Origin::Elsewhere) =>
-            {
-                Level::FIFTH
-            }
-            // May be proposed at any level; the store proposes it only when all nodes know the new level.
-            Self::RaiseLevel(_)
-            | Self::Directory(_)
-            | Self::Deliver(_)
-            | Self::Queue(_)
-            | Self::Outbound(_)
-            | Self::Recover(_) => Level::FIRST,
-        }
     }
 }
 

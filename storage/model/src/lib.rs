@@ -25,6 +25,7 @@ pub mod mailbox;
 pub mod nodes;
 pub mod outbound;
 pub mod policy;
+pub mod properties;
 pub mod protection;
 pub mod recipient_address;
 pub mod record;

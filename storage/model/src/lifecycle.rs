@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     NodeName, ReplicaId, UnixMillis,
+    level::Level,
     nodes::{NODES_MAX, NodeFacts},
+    properties::{Messages, Properties},
 };
 
 /// Enrolment secrets of a cluster, including revoked ones: enough to rotate two of them each week for 19 years.
@@ -111,6 +113,19 @@ pub enum LifecycleCommand {
         /// When it took the permit.
         taken: UnixMillis,
     },
+}
+
+impl LifecycleCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::PutSecret { .. }
+            | Self::RevokeSecret(..)
+            | Self::Enrol { .. }
+            | Self::ForgetGateway { .. }
+            | Self::TakeStopPermit(..)
+            | Self::ReturnStopPermit { .. } => Properties::new(Level::LIFECYCLE, Messages::None),
+        }
+    }
 }
 
 /// Short-lived gateways and stopped stores.

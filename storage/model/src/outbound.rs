@@ -10,8 +10,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AccountId, Address, GroupId, KeyedHash, RecipientAddress, ReversePath, UnixMillis, content::NewMessage,
+    AccountId, Address, GroupId, KeyedHash, RecipientAddress, ReversePath, UnixMillis,
+    content::NewMessage,
     delivery::FanOut,
+    level::Level,
+    properties::{LocalRecipients, Messages, Properties},
 };
 
 /// Messages that one commit adds to a queue group, for local accounts, external recipients, or both. All or none.
@@ -30,6 +33,13 @@ impl Acceptance {
     pub fn messages(&self) -> impl Iterator<Item = &NewMessage> {
         let local = self.fan_out.iter().map(|fan_out| &fan_out.message);
         local.chain(self.outbound.iter().map(|outbound| &outbound.message))
+    }
+
+    /// Of a command that queues it.
+    fn properties(&self) -> Properties<'_> {
+        let is_for_exchange = self.outbound.iter().any(|outbound| outbound.origin == Origin::Elsewhere);
+        let level = if is_for_exchange { Level::SOURCES } else { Level::FIRST };
+        Properties::new(level, Messages::of_acceptance(self)).fanning_out(!self.fan_out.is_empty())
     }
 }
 
@@ -385,6 +395,45 @@ pub enum OutboundCommand {
     HoldForwarding(AccountId, Address, bool),
 }
 
+impl OutboundCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Accept(acceptance) | Self::Report { message: Some(acceptance), .. } => acceptance.properties(),
+            Self::AcceptWithFields(acceptance, _) => Properties { level: Level::SCREENING, ..acceptance.properties() },
+            Self::HoldSender(..) => Properties::new(Level::PROTECTION, Messages::None),
+            Self::HoldForwarding(..) => Properties::new(Level::FORWARDING_HOLD, Messages::None),
+            Self::Report { message: None, .. }
+            | Self::Lease { .. }
+            | Self::Take { .. }
+            | Self::BeginSending { .. }
+            | Self::Settle(..)
+            | Self::RequeueExpired { .. }
+            | Self::Destination { .. }
+            | Self::Operate { .. }
+            | Self::Forget => Properties::new(Level::FIRST, Messages::None),
+        }
+    }
+
+    pub(crate) fn local_recipients(&mut self) -> LocalRecipients<'_> {
+        match self {
+            Self::Accept(acceptance)
+            | Self::Report { message: Some(acceptance), .. }
+            | Self::AcceptWithFields(acceptance, _) => LocalRecipients::of_acceptance(acceptance),
+            Self::Report { message: None, .. }
+            | Self::Lease { .. }
+            | Self::Take { .. }
+            | Self::BeginSending { .. }
+            | Self::Settle(..)
+            | Self::RequeueExpired { .. }
+            | Self::Destination { .. }
+            | Self::Operate { .. }
+            | Self::Forget
+            | Self::HoldSender(..)
+            | Self::HoldForwarding(..) => LocalRecipients::None,
+        }
+    }
+}
+
 /// An operator's action on recipients.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Action {
@@ -460,6 +509,21 @@ pub enum OutboundReply {
     NoItem,
     /// The command exceeds a limit documented in this module: nothing was done. The sender is faulty.
     OutOfBounds,
+}
+
+impl OutboundReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::WindowFull(..) | Self::LeaseEnded | Self::NoItem | Self::OutOfBounds => true,
+            Self::Accepted(..)
+            | Self::Leased { .. }
+            | Self::Taken(..)
+            | Self::SendingAllowed(..)
+            | Self::Done { .. }
+            | Self::Operated(..)
+            | Self::Reported => false,
+        }
+    }
 }
 
 /// State of a recipient.

@@ -12,8 +12,10 @@ use crate::{
     AccountId, Address, AppPasswordId, DomainId, DomainName, KeyedHash, UnixMillis,
     directory::{DirectoryCommand, Verifiers},
     dmarc_report::{DmarcCounts, DmarcReport},
+    level::Level,
     nodes::Node,
     policy::Scope,
+    properties::{Messages, Properties},
     sending::Network,
 };
 
@@ -194,6 +196,24 @@ pub enum ProtectionCommand {
     TakeDmarcReport(u32, DomainName),
     /// Deletes a report that was sent.
     SettleDmarcReport(u32, DomainName),
+}
+
+impl ProtectionCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Count(..)
+            | Self::Ban(..)
+            | Self::Unban(..)
+            | Self::Suspect(..)
+            | Self::Release(..)
+            | Self::Secure(..)
+            | Self::AddAppPassword(..)
+            | Self::Unsubscribe { .. }
+            | Self::CountDmarc(..)
+            | Self::TakeDmarcReport(..)
+            | Self::SettleDmarcReport(..) => Properties::new(Level::PROTECTION, Messages::None),
+        }
+    }
 }
 
 impl ProtectionCommand {

@@ -6,11 +6,13 @@ use crate::{
     AccountId, BlobId, DomainId, Epoch, GroupId, RequestId, UnixMillis,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
     contacts::{BookAnswer, BookCommand, BookQuery, BookReply, Owner},
+    content::NewMessage,
     delivery::{Deliver, DeliverReply, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
     directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     level::Level,
     nodes::NodeName,
     outbound::{OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply},
+    properties::{CostKind, LocalRecipients, Messages, Properties},
     screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply},
 };
 
@@ -39,6 +41,56 @@ pub enum Command {
     Screening(ScreeningCommand),
 }
 
+impl Command {
+    /// Its level, its messages and its cost.
+    #[must_use]
+    pub fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Directory(command) => command.properties(),
+            Self::Account(account, command) => Properties {
+                cost: CostKind::Account(account.id, command),
+                ..Properties::new(command.level(), command.messages())
+            },
+            Self::Deliver(deliver) => Properties {
+                cost: CostKind::Delivery(deliver),
+                ..Properties::new(Level::FIRST, Messages::One(&deliver.message))
+            },
+            Self::Queue(command) => command.properties(),
+            Self::Outbound(command) => command.properties(),
+            Self::Recover(command) => command.properties(),
+            // May be proposed at any level; the store proposes it only when all nodes know the new level.
+            Self::RaiseLevel(_) => Properties::new(Level::FIRST, Messages::None),
+            Self::Contacts(_, _, command) => command.properties(),
+            Self::Screening(command) => command.properties(),
+        }
+    }
+
+    /// The lowest level at which a group may have this command in its log.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.properties().level
+    }
+
+    /// The messages that it adds.
+    pub fn messages(&self) -> impl Iterator<Item = &NewMessage> {
+        self.properties().messages.iter()
+    }
+
+    /// The local accounts that it delivers to.
+    pub fn local_recipients(&mut self) -> LocalRecipients<'_> {
+        match self {
+            Self::Deliver(deliver) => LocalRecipients::Here(&mut deliver.to),
+            Self::Queue(command) => command.local_recipients(),
+            Self::Outbound(command) => command.local_recipients(),
+            Self::Screening(command) => command.local_recipients(),
+            // They change one account, address book or group, and deliver to none.
+            Self::Directory(_) | Self::Account(..) | Self::Recover(_) | Self::RaiseLevel(_) | Self::Contacts(..) => {
+                LocalRecipients::None
+            }
+        }
+    }
+}
+
 /// Changes after a group was rebuilt from a single replica. Acknowledged changes may be lost, and the numbers assigned
 /// by them must not be assigned again to something else. Therefore all counters jump forward.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -61,6 +113,16 @@ pub enum Recover {
         /// The last account.
         last: AccountId,
     },
+}
+
+impl Recover {
+    const fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Directory { .. } | Self::Queues { .. } | Self::Accounts { .. } => {
+                Properties::new(Level::FIRST, Messages::None)
+            }
+        }
+    }
 }
 
 /// Reply to a [`Command`]. Refusals are replies too, because the state machine decides them in log order.
@@ -92,6 +154,24 @@ pub enum Reply {
     Contacts(BookReply),
     /// To `Screening`.
     Screening(ScreeningReply),
+}
+
+impl Reply {
+    /// Whether the command was refused as a whole. The engine then undoes what it has written for it.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        match self {
+            Self::Directory(reply) => reply.is_refusal(),
+            Self::Account(reply) => reply.is_refusal(),
+            Self::Deliver(reply) => reply.is_refusal(),
+            Self::Queue(reply) => reply.is_refusal(),
+            Self::Outbound(reply) => reply.is_refusal(),
+            Self::Contacts(reply) => reply.is_refusal(),
+            Self::Screening(reply) => reply.is_refusal(),
+            Self::Unknown | Self::WrongGroup => true,
+            Self::Recovered { .. } | Self::Level(_) => false,
+        }
+    }
 }
 
 /// A request: commands that one group commits together, in order, in one log entry.

@@ -6,7 +6,12 @@ use std::{fmt, net::IpAddr};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AccountId, EmailId, GroupId, ReversePath, UnixMillis, account::AccountRef, delivery::FanOut, outbound::Acceptance,
+    AccountId, EmailId, GroupId, ReversePath, UnixMillis,
+    account::AccountRef,
+    delivery::FanOut,
+    level::Level,
+    outbound::Acceptance,
+    properties::{LocalRecipients, Messages, Properties},
 };
 
 /// The shard with the quarantine and the records, so that they have one limit and one order.
@@ -163,6 +168,37 @@ pub enum ScreeningCommand {
     SettleTraining(Training),
 }
 
+impl ScreeningCommand {
+    pub(crate) fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Quarantine(message) => Properties::new(Level::SCREENING, Messages::Accepted(&message.1.acceptances)),
+            Self::Announce(.., Some(notice)) => {
+                Properties::new(Level::SCREENING, Messages::One(&notice.message)).fanning_out(true)
+            }
+            Self::Release(_) | Self::Announce(.., None) => {
+                Properties::new(Level::SCREENING, Messages::None).fanning_out(true)
+            }
+            Self::Record(..) | Self::Delete(..) | Self::Expire | Self::TakeTraining | Self::SettleTraining(..) => {
+                Properties::new(Level::SCREENING, Messages::None)
+            }
+        }
+    }
+
+    pub(crate) fn local_recipients(&mut self) -> LocalRecipients<'_> {
+        match self {
+            Self::Quarantine(message) => LocalRecipients::Accepted(&mut message.1.acceptances),
+            Self::Announce(.., Some(notice)) => LocalRecipients::Queued(notice),
+            Self::Announce(.., None)
+            | Self::Record(..)
+            | Self::Release(..)
+            | Self::Delete(..)
+            | Self::Expire
+            | Self::TakeTraining
+            | Self::SettleTraining(..) => LocalRecipients::None,
+        }
+    }
+}
+
 /// Reply to a [`ScreeningCommand`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ScreeningReply {
@@ -183,6 +219,15 @@ pub enum ScreeningReply {
     NotFound,
     /// The quarantine or a queue is full; nothing was changed.
     Full,
+}
+
+impl ScreeningReply {
+    pub(crate) const fn is_refusal(&self) -> bool {
+        match self {
+            Self::NotFound | Self::Full => true,
+            Self::Done | Self::Released { .. } | Self::Taken(..) => false,
+        }
+    }
 }
 
 /// A query.

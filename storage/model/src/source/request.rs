@@ -12,6 +12,7 @@ use crate::{
     directory::{Credentials, DirectoryCommand},
     level::Level,
     outbound::WorkerId,
+    properties::{Messages, Properties},
 };
 
 /// A change to sources, links or synchronised entries.
@@ -91,14 +92,40 @@ pub enum SyncChange {
     PutSenderRules(EntryId, Option<SenderRules>),
 }
 
+impl SyncChange {
+    const fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::PutSenderRules(..) => Properties::new(Level::SENDER_RULES, Messages::None),
+            Self::PutValues(..) | Self::PutRelations(..) | Self::Remove(..) | Self::Finish(..) => {
+                Properties::new(Level::SOURCES, Messages::None)
+            }
+        }
+    }
+}
+
 impl SourceCommand {
     /// The lowest level at which the directory group may have this command in its log.
     #[must_use]
     pub fn level(&self) -> Level {
+        self.properties().level
+    }
+
+    pub(crate) fn properties(&self) -> Properties<'_> {
         match self {
-            Self::TrustRoute(..) => Level::SENDER_RULES,
-            Self::Sync(_, _, change) if matches!(**change, SyncChange::PutSenderRules(..)) => Level::SENDER_RULES,
-            _ => Level::SOURCES,
+            Self::TrustRoute(..) => Properties::new(Level::SENDER_RULES, Messages::None),
+            Self::Sync(_, _, change) => change.properties(),
+            Self::Put(..)
+            | Self::Delete(..)
+            | Self::Link { .. }
+            | Self::Release(..)
+            | Self::CacheVerifier { .. }
+            | Self::ClaimBind(..)
+            | Self::ReleaseBind(..)
+            | Self::Report { .. }
+            | Self::RequestSync { .. }
+            | Self::StopSync(..)
+            | Self::TakeLease(..)
+            | Self::Publish(..) => Properties::new(Level::SOURCES, Messages::None),
         }
     }
 

@@ -27,6 +27,7 @@ pub mod outbound;
 pub mod policy;
 pub mod properties;
 pub mod protection;
+pub mod queries;
 pub mod recipient_address;
 pub mod record;
 pub mod report;

@@ -91,7 +91,7 @@ impl StoreClient {
         }
     }
 
-    fn require_screening(&self, group: GroupId) -> Result<(), StoreError> {
+    pub(crate) fn require_screening(&self, group: GroupId) -> Result<(), StoreError> {
         let needs_upgrade = || StoreError::NeedsUpgrade { nodes: self.store().levels().outdated().to_vec() };
         self.supports_screening(group).then_some(()).ok_or_else(needs_upgrade)
     }

@@ -2,6 +2,7 @@
 //! type of the reply.
 
 mod changes;
+mod typed;
 
 use std::{sync::Arc, time::Duration};
 
@@ -137,6 +138,10 @@ impl StoreClient {
         place: AccountLocation,
         query: AccountQuery,
     ) -> Result<AccountAnswer, StoreError> {
+        account_answer(self.answer_in_session(place, query).await?)
+    }
+
+    async fn answer_in_session(&self, place: AccountLocation, query: AccountQuery) -> Result<Answer, StoreError> {
         let freshness =
             self.session_index.as_ref().map_or(Freshness::Now, |session_index| session_index.freshness(place));
         let Answered { answer, index } =
@@ -144,10 +149,7 @@ impl StoreClient {
         if let Some(session_index) = &self.session_index {
             session_index.record(place, index);
         }
-        match answer {
-            Answer::Account(answer) => Ok(answer),
-            other => Err(unexpected(other)),
-        }
+        Ok(answer)
     }
 
     /// Queries one account at the nearest replica, which is at most [`limits::DIRECTORY_LAG_MILLIS`] behind. If its
@@ -160,15 +162,20 @@ impl StoreClient {
         place: AccountLocation,
         query: AccountQuery,
     ) -> Result<AccountAnswer, StoreError> {
+        account_answer(self.answer_of_nearest_replica(place, query).await?)
+    }
+
+    async fn answer_of_nearest_replica(
+        &self,
+        place: AccountLocation,
+        query: AccountQuery,
+    ) -> Result<Answer, StoreError> {
         let ask = |freshness| self.store.query(place.group, Query::Account(place.account, query.clone()), freshness);
         let near = match ask(Freshness::Within(limits::DIRECTORY_LAG_MILLIS)).await {
             Err(StoreError::Unavailable(_)) => ask(Freshness::Any).await,
             near => near,
         };
-        match near?.answer {
-            Answer::Account(answer) => Ok(answer),
-            other => Err(unexpected(other)),
-        }
+        Ok(near?.answer)
     }
 
     /// Changes the directory.
@@ -231,6 +238,13 @@ impl StoreClient {
             Answer::Directory(answer) => Ok(answer),
             other => Err(unexpected(other)),
         }
+    }
+}
+
+fn account_answer(answer: Answer) -> Result<AccountAnswer, StoreError> {
+    match answer {
+        Answer::Account(answer) => Ok(answer),
+        other => Err(unexpected(other)),
     }
 }
 

@@ -1,0 +1,81 @@
+//! Sends the queries of [`securanet_model::queries`], and returns the values of their answers.
+
+use securanet_model::{
+    Freshness, GroupId, Query, StoreError, account::AccountQuery, directory::DirectoryQuery,
+    limits::DIRECTORY_LAG_MILLIS, queries::TypedQuery,
+};
+
+use super::{AccountLocation, StoreClient};
+
+impl StoreClient {
+    /// Reads from the directory with strong consistency.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn read<T>(&self, query: TypedQuery<DirectoryQuery, T>) -> Result<T, StoreError> {
+        self.read_as(query, Freshness::Now).await
+    }
+
+    /// Reads from the directory at the nearest replica, which is at most [`DIRECTORY_LAG_MILLIS`] behind. Before a
+    /// permanent refusal, repeat the query with [`Self::read`], since the configuration may have changed a moment ago.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn read_nearby<T>(&self, query: TypedQuery<DirectoryQuery, T>) -> Result<T, StoreError> {
+        self.read_as(query, Freshness::Within(DIRECTORY_LAG_MILLIS)).await
+    }
+
+    /// Reads from the directory with this freshness.
+    ///
+    /// # Errors
+    /// [`StoreError`]; [`StoreError::NeedsUpgrade`] for a query about protection below its level.
+    pub async fn read_as<T>(&self, query: TypedQuery<DirectoryQuery, T>, as_of: Freshness) -> Result<T, StoreError> {
+        let TypedQuery { query, unpack } = query;
+        if matches!(query, DirectoryQuery::Protection(_)) {
+            self.require_screening(GroupId::DIRECTORY)?;
+        }
+        unpack(self.store.query(GroupId::DIRECTORY, Query::Directory(query), as_of).await?.answer)
+    }
+
+    /// Reads from one account: with strong consistency, or in a session ([`Self::for_session`]) what that has seen.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn read_account<T>(
+        &self,
+        place: AccountLocation,
+        query: TypedQuery<AccountQuery, T>,
+    ) -> Result<T, StoreError> {
+        (query.unpack)(self.answer_in_session(place, query.query).await?)
+    }
+
+    /// Reads from one account at the nearest replica, which is at most [`DIRECTORY_LAG_MILLIS`] behind. If its group has
+    /// no majority, the answer may be older, since mail for it can be queued in another shard.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn read_account_nearby<T>(
+        &self,
+        place: AccountLocation,
+        query: TypedQuery<AccountQuery, T>,
+    ) -> Result<T, StoreError> {
+        (query.unpack)(self.answer_of_nearest_replica(place, query.query).await?)
+    }
+
+    /// Reads from the queues, the quarantine, the address books or the totals of a group.
+    ///
+    /// # Errors
+    /// [`StoreError`]; [`StoreError::NeedsUpgrade`] for a query about screening below its level.
+    pub async fn read_group<T>(
+        &self,
+        group: GroupId,
+        query: TypedQuery<Query, T>,
+        as_of: Freshness,
+    ) -> Result<T, StoreError> {
+        let TypedQuery { query, unpack } = query;
+        if matches!(query, Query::Screening(_)) {
+            self.require_screening(group)?;
+        }
+        unpack(self.store.query(group, query, as_of).await?.answer)
+    }
+}

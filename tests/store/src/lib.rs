@@ -1,0 +1,1 @@
+//! The store for in-process tests of the gateway crates.

@@ -97,7 +97,8 @@ impl Backend {
         let peers = Arc::new(LinkPeers::new(cluster.site.clone(), node_list.clone()));
         peers.set_link(link.clone());
         let homes = Arc::new(Homes::new(cluster.site.clone()));
-        let (cluster, homes_of) = (cluster.clone(), homes.clone());
+        let cluster = cluster.clone();
+        let homes_of = homes.clone();
         let follower = Follower { cluster, store: store.clone(), node_list: node_list.clone(), homes: homes_of };
         tasks.spawn(follower.run(shutdown.clone()));
         // Not one of the tasks that end when the node drains: sessions need the stores until they have ended.
@@ -123,7 +124,9 @@ impl Backend {
     /// Keeps local accounts and lists in the company address list while this store leads the directory group.
     pub(crate) fn list_local_accounts(&self, books: &Arc<AddressBooks>, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
         let Self::Local(local) = self else { return };
-        let (groups, books, draining) = (local.groups.clone(), books.clone(), shutdown.draining());
+        let groups = local.groups.clone();
+        let books = books.clone();
+        let draining = shutdown.draining();
         tasks.spawn(async move {
             tokio::select! {
                 () = draining => {}
@@ -135,7 +138,9 @@ impl Backend {
     /// Sends the notices of the quarantine, and deletes its old messages, while this store leads its group.
     pub(crate) fn maintain_quarantine(&self, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
         let Self::Local(local) = self else { return };
-        let (groups, client, draining) = (local.groups.clone(), self.client(), shutdown.draining());
+        let groups = local.groups.clone();
+        let client = self.client();
+        let draining = shutdown.draining();
         tasks.spawn(async move {
             tokio::select! {
                 () = draining => {}

@@ -79,7 +79,8 @@ fn dns(settings: &DnsSettings) -> Checked {
 fn client(settings: &ClientSettings) -> Checked {
     name("client.helo_name", &settings.helo_name)?;
     sources("client.source_addresses", &settings.source_addresses)?;
-    let (count, remedy) = (settings.messages_per_connection_max, "give 1 to 1000000 (default 100)");
+    let count = settings.messages_per_connection_max;
+    let remedy = "give 1 to 1000000 (default 100)";
     within("client.messages_per_connection_max", count, &MESSAGES_PER_CONNECTION, remedy)
 }
 

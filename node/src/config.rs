@@ -430,7 +430,8 @@ impl Config {
             certificate.certificate_file = folder.join(&certificate.certificate_file);
             certificate.key_file = folder.join(&certificate.key_file);
         }
-        let (dns, client) = (&mut self.delivery.dns, &mut self.delivery.client);
+        let dns = &mut self.delivery.dns;
+        let client = &mut self.delivery.client;
         let logins = self.delivery.routing.routes.iter_mut().filter_map(|route| route.login.as_mut());
         let passwords = logins.filter_map(|login| login.password_file.as_mut());
         for file in [&mut dns.trust_anchor, &mut client.roots].into_iter().flatten().chain(passwords) {

@@ -60,7 +60,8 @@ pub(crate) fn book_path(account: &str, book: &str) -> String {
 }
 
 fn new_card(address: &str, name: Option<String>, details: ContactDetails) -> anyhow::Result<String> {
-    let (address, mut contact) = (name::new_address(address.trim())?, contacts::Contact::default());
+    let address = name::new_address(address.trim())?;
+    let mut contact = contacts::Contact::default();
     for (field, value) in [
         (Field::Name, name),
         (Field::Email, Some(address.to_string())),
@@ -80,7 +81,8 @@ fn new_card(address: &str, name: Option<String>, details: ContactDetails) -> any
 
 /// The cards of a file; prints what is left out.
 pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<String>> {
-    let (place, mut bytes) = (|| file.display().to_string(), Vec::new());
+    let place = || file.display().to_string();
+    let mut bytes = Vec::new();
     let open = File::open(file).with_context(place)?;
     let too_large = || format!("{}: larger than 256 MiB; split it", place());
     ensure!(open.metadata()?.len() <= FILE_BYTES_MAX, too_large());
@@ -104,7 +106,8 @@ pub(crate) async fn store(api: &AdminApi, path: &str, mut request: Value, cards:
     let (cards, large): (Vec<_>, Vec<_>) = cards.into_iter().partition(|card| card.len() <= 2 * CARD_BYTES_MAX);
     let mut refused: Vec<_> =
         large.iter().map(|card| format!("a card has {} bytes, and may have 1 MiB", card.len())).collect();
-    let (mut rest, mut counts) = (cards.into_iter().peekable(), [0; 3]);
+    let mut rest = cards.into_iter().peekable();
+    let mut counts = [0; 3];
     loop {
         let mut size_bytes = 0;
         let batch =

@@ -77,7 +77,8 @@ impl DiskWatch {
     }
 
     fn log(&self, accepting: bool) {
-        let (free, reserve) = (self.free_bytes(), self.reserve_bytes);
+        let free = self.free_bytes();
+        let reserve = self.reserve_bytes;
         if accepting {
             tracing::info!(free, reserve, "free disk space above reserve: accepting mail again");
         } else {

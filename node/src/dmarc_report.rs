@@ -9,8 +9,11 @@ use serde_json::json;
 use crate::{api::AdminApi, commands::print_table, transfer::account::Account};
 
 pub(crate) async fn run(api: AdminApi, (address, mailbox): (&str, &str), days: u32) -> anyhow::Result<()> {
-    let (account, since) = (Account::new(api, address), clock::now().minus_millis(u64::from(days) * 86_400_000));
-    let (mut summary, mut others, mut after) = (Summary::default(), 0, 0);
+    let account = Account::new(api, address);
+    let since = clock::now().minus_millis(u64::from(days) * 86_400_000);
+    let mut summary = Summary::default();
+    let mut others = 0;
+    let mut after = 0;
     loop {
         let messages = account.messages(mailbox, after).await?;
         if messages.is_empty() {

@@ -23,7 +23,8 @@ pub(crate) struct PublishedKey {
 }
 
 pub(crate) async fn run(config_file: &Path, name: &str, given: Vec<IpAddr>) -> anyhow::Result<()> {
-    let (config, api) = (Config::load(config_file)?, AdminApi::of_node(config_file)?);
+    let config = Config::load(config_file)?;
+    let api = AdminApi::of_node(config_file)?;
     let domain = text(&api.get(&format!("/v1/domains/{}", escape(name))).await?["name"]);
     let keys = api.rows(&format!("/v1/domains/{}/dkim", escape(&domain))).await?;
     let dns = Dns::new(&config.delivery.dns).context("delivery.dns")?;

@@ -21,7 +21,8 @@ const SERVICES: [(ListenerProtocol, [&str; 2], u8); 3] = [
 ];
 
 pub(crate) async fn print(config_file: &Path, name: &str) -> anyhow::Result<()> {
-    let (config, api) = (Config::load(config_file)?, AdminApi::of_node(config_file)?);
+    let config = Config::load(config_file)?;
+    let api = AdminApi::of_node(config_file)?;
     ensure!(!config.listener.is_empty(), "this node has no listeners: run the command on a gateway");
     let domain = text(&api.get(&format!("/v1/domains/{}", escape(name))).await?["name"]);
     let keys = api.rows(&format!("/v1/domains/{}/dkim", escape(&domain))).await?;

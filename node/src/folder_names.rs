@@ -190,7 +190,8 @@ impl Folders {
     }
 
     fn choose(&mut self, mailbox: &str) -> String {
-        let (own, hashed) = (encode(mailbox), hashed(mailbox));
+        let own = encode(mailbox);
+        let hashed = hashed(mailbox);
         if self.listed.folders.contains_key(&hashed) || !self.is_supported(&own) {
             self.listed.folders.insert(hashed.clone(), mailbox.to_owned());
             return hashed;

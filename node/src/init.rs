@@ -40,7 +40,8 @@ pub(crate) fn init(init: &Init) -> anyhow::Result<()> {
     let is_root = rustix::process::geteuid().is_root();
     let group = if is_root { group_id(&fs::read_to_string(GROUPS_FILE).unwrap_or_default()) } else { None };
     let tls = init.directory.join("tls");
-    let (certificate, key) = (tls.join("certificate.pem"), tls.join("key.pem"));
+    let certificate = tls.join("certificate.pem");
+    let key = tls.join("key.pem");
     let is_missing = !certificate.exists() && !key.exists();
     let self_signed = if is_missing { Some(self_signed::make(&init.hostname)?) } else { None };
     make_folders(&init.directory, group).with_context(|| format!("{}", init.directory.display()))?;

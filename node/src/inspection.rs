@@ -71,8 +71,10 @@ impl Defence {
         let defence =
             Self { protection: Protection::new(client.clone(), config.hostname.clone()), filters, dns, checks };
         tasks.spawn(defence.reporter(config, client)?.run(shutdown.clone()));
-        let (protection, filters, client, draining) =
-            (defence.protection.clone(), defence.filters.clone(), client.clone(), shutdown.draining());
+        let protection = defence.protection.clone();
+        let filters = defence.filters.clone();
+        let client = client.clone();
+        let draining = shutdown.draining();
         tasks.spawn(async move {
             let filtering = futures::future::OptionFuture::from(filters.as_ref().map(|filters| filters.run(&client)));
             tokio::select! {
@@ -91,7 +93,8 @@ impl Defence {
 
     /// DMARC reports have the author and the organisation of TLS reports.
     fn reporter(&self, config: &Config, client: &StoreClient) -> anyhow::Result<Reporter> {
-        let (settings, hostname) = (&config.delivery.tls_reports, &config.hostname);
+        let settings = &config.delivery.tls_reports;
+        let hostname = &config.hostname;
         let from = settings.from.clone().unwrap_or_else(|| format!("MAILER-DAEMON@{hostname}"));
         let from = Address::parse(&from).context("delivery.tls_reports.from")?;
         let organization = settings.organization.clone().unwrap_or_else(|| hostname.to_string());

@@ -47,7 +47,8 @@ pub(crate) fn open(
         let smtp = Smtp::new(client.clone(), smtp_settings(config, service));
         Arc::new(defence.protect(smtp.with_sources(sources.clone())))
     };
-    let (mx, lmtp) = (smtp(Service::Exchange), smtp(Service::Lmtp));
+    let mx = smtp(Service::Exchange);
+    let lmtp = smtp(Service::Lmtp);
     let submission = defence.protect(Smtp::submission(
         client.clone(),
         logins(Login::Smtp),
@@ -56,7 +57,9 @@ pub(crate) fn open(
     let submission =
         Arc::new(submission.with_sources(sources.clone()).with_collector(collector(books, shutdown, tasks)));
     if let Some(path) = &config.sendmail_socket {
-        let (client, hostname, shutdown) = (client.clone(), config.hostname.clone(), shutdown.clone());
+        let client = client.clone();
+        let hostname = config.hostname.clone();
+        let shutdown = shutdown.clone();
         let local = LocalSubmission { smtp: submission.clone(), client, hostname, shutdown };
         tasks.spawn(local.serve(path.clone()));
     }
@@ -70,7 +73,8 @@ pub(crate) fn open(
     ));
     let ldap = Arc::new(LdapServer::new(books.clone(), logins(Login::Ldap)));
     let limit = ConnectionLimit::new(open_files::connections_max());
-    let (mut bound, mut certificates) = (Vec::new(), Vec::new());
+    let mut bound = Vec::new();
+    let mut certificates = Vec::new();
     for listener in &config.listener {
         let protocol: Arc<dyn Protocol> = match listener.protocol {
             ListenerProtocol::Smtp => mx.clone(),

@@ -86,7 +86,8 @@ fn find(directory: &Path, above: &[String], found: &mut Vec<(PathBuf, Vec<String
     let mut entries: Vec<_> = fs::read_dir(directory)?.collect::<Result<_, _>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
-        let (path, name) = (entry.path(), unicode(&entry.file_name()));
+        let path = entry.path();
+        let name = unicode(&entry.file_name());
         if NO_FOLDERS.contains(&name.as_str()) || !path.is_dir() {
             continue;
         }
@@ -120,7 +121,9 @@ impl Folder {
     /// # Errors
     /// I/O errors.
     pub(crate) fn messages(&self) -> io::Result<Vec<Source>> {
-        let (keywords, uids, extras) = (Keywords::of(&self.path), control::uids(&self.path), Extras::of(&self.path));
+        let keywords = Keywords::of(&self.path);
+        let uids = control::uids(&self.path);
+        let extras = Extras::of(&self.path);
         let mut found = Vec::new();
         for part in ["cur", "new"] {
             let Ok(entries) = fs::read_dir(self.path.join(part)) else { continue };
@@ -197,7 +200,8 @@ pub(crate) fn maildir_flags<'a>(
     flags: impl Iterator<Item = &'a str>,
     keywords: &mut Keywords,
 ) -> (String, Vec<&'a str>) {
-    let (mut letters, mut rest) = (Vec::new(), Vec::new());
+    let mut letters = Vec::new();
+    let mut rest = Vec::new();
     for flag in flags {
         let known = FLAGS.iter().find(|(_, name)| name.eq_ignore_ascii_case(flag)).map(|(letter, _)| *letter);
         match known.or_else(|| keywords.character(flag)) {

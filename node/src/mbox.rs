@@ -115,7 +115,8 @@ impl Mbox {
     /// Reads the body up to `end` and to the next separator.
     fn body(&mut self, end: Option<u64>, content: &mut Content) -> io::Result<()> {
         let mut line = Vec::new();
-        let (mut after_empty, mut line_start) = (true, true);
+        let mut after_empty = true;
+        let mut line_start = true;
         loop {
             let offset = self.lines.offset;
             if !self.lines.read(&mut line)? {

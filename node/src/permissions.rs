@@ -42,7 +42,8 @@ pub(crate) fn close_existing(folder: &Path) {
                 tracing::info!(folder = %folder.display(), closed, "files were accessible for other users: permissions corrected");
             }
             if let Some((path, owner)) = foreign.first() {
-                let (path, count) = (path.display(), foreign.len());
+                let path = path.display();
+                let count = foreign.len();
                 tracing::warn!(%path, owner, count, "file is accessible for other users and belongs to another user: run chmod o-rwx on it");
             }
         }

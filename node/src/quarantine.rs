@@ -55,7 +55,8 @@ pub(crate) fn show_record(record: &Value) {
 }
 
 async fn list(api: &AdminApi) -> anyhow::Result<()> {
-    let (mut rows, mut after) = (Vec::new(), "0".to_owned());
+    let mut rows = Vec::new();
+    let mut after = "0".to_owned();
     loop {
         let page = api.get(&format!("/v1/quarantine?after={after}")).await?;
         if items(&page["messages"]).is_empty() {

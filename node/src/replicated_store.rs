@@ -95,7 +95,8 @@ impl ReplicatedStore {
     async fn open_blobs(&self, group: GroupId, content: MessageContent) -> Result<Reader, StoreError> {
         let content = Arc::new(content);
         let open = || {
-            let (blobs, content) = (self.blobs.clone(), content.clone());
+            let blobs = self.blobs.clone();
+            let content = content.clone();
             blocking(move || match Reader::open(&blobs, &content) {
                 Err(BlobError::Missing(_)) => Ok(None),
                 opened => opened.map(Some),

@@ -71,7 +71,8 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
     if lines.is_empty() {
         lines.push("no problems".to_owned());
     }
-    let (nodes, groups) = (rows(&status["nodes"]), rows(&status["groups"]));
+    let nodes = rows(&status["nodes"]);
+    let groups = rows(&status["groups"]);
     if !nodes.is_empty() {
         lines.extend(survival(&status["survives"]));
         lines.extend([String::new(), nodes_table(nodes, all)]);

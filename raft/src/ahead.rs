@@ -42,7 +42,9 @@ impl Group {
         let Some((blobs, bytes)) = large(named_by(request)).filter(|_| !self.is_alone()) else { return Ok(()) };
         let time_limit = self.time_limit(request)?;
         let time_limit = time_limit - time_limit / COMMIT_SHARE;
-        let (own, configurations, members) = (self.replica_id(), self.configurations(), self.members());
+        let own = self.replica_id();
+        let configurations = self.configurations();
+        let members = self.members();
         let asked = configurations.iter().flatten().filter(|voter| **voter != own).collect::<BTreeSet<_>>();
         let asked = asked.into_iter().filter_map(|voter| Some((*voter, members.get(voter)?)));
         let asked = asked.map(|(voter, member)| {
@@ -105,7 +107,8 @@ async fn majority(
     own: u64,
     mut asked: FuturesUnordered<impl Future<Output = Result<u64, String>>>,
 ) -> Result<(), String> {
-    let (mut have, mut last) = (BTreeSet::from([own]), "there are no other voters".to_owned());
+    let mut have = BTreeSet::from([own]);
+    let mut last = "there are no other voters".to_owned();
     while !configurations.iter().all(|voters| voters.intersection(&have).count() > voters.len() / 2) {
         match asked.next().await {
             Some(Ok(voter)) => drop(have.insert(voter)),

@@ -83,7 +83,8 @@ struct Waiters {
 
 impl Batcher {
     pub(crate) fn new(group: GroupId, bounds: BatchBounds) -> Self {
-        let (queue, commits) = (Mutex::default(), Commits::of(group));
+        let queue = Mutex::default();
+        let commits = Commits::of(group);
         Self { group, bounds, queue, wake: Notify::new(), idle: Notify::new(), commits }
     }
 
@@ -134,7 +135,8 @@ impl Batcher {
     async fn next(&self, stamp: &impl Fn() -> Stamp) -> Option<(Proposed, Waiters)> {
         loop {
             let waits_for_stamp = {
-                let (mut queue, stamp) = (self.queue.lock(), stamp());
+                let mut queue = self.queue.lock();
+                let stamp = stamp();
                 match stamp {
                     Stamp::Now(now) => {
                         if let Some(batch) = self.take(&mut queue, now) {
@@ -165,8 +167,11 @@ impl Batcher {
         if queue.in_flight >= self.bounds.proposals_in_flight {
             return None;
         }
-        let (mut requests, mut encoded, mut answers) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut bytes, mut rows) = (0, 0_u64);
+        let mut requests = Vec::new();
+        let mut encoded = Vec::new();
+        let mut answers = Vec::new();
+        let mut bytes = 0;
+        let mut rows = 0_u64;
         while let Some(front) = queue.waiting.front() {
             let full = requests.len() >= self.bounds.requests_max
                 || bytes + front.encoded.len() > self.bounds.bytes_max

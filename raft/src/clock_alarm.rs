@@ -58,7 +58,8 @@ impl ClockAlarm {
         if !self.is_due(behind, now) {
             return None;
         }
-        let (group, behind_seconds) = (worst.group, worst.clock_ahead_millis / 1000);
+        let group = worst.group;
+        let behind_seconds = worst.clock_ahead_millis / 1000;
         if too_far {
             tracing::error!(
                 %group,

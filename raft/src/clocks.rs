@@ -308,7 +308,8 @@ fn agree(others: &[Known], time: i64) -> bool {
 fn median(others: &[Known], agreed: Option<i64>, stamped: Option<i64>) -> i64 {
     let mut all: Vec<i64> = others.iter().filter_map(|known| known.ahead()).chain([0]).collect();
     all.sort_unstable();
-    let (low, high) = (all[(all.len() - 1) / 2], all[all.len() / 2]);
+    let low = all[(all.len() - 1) / 2];
+    let high = all[all.len() / 2];
     let is_majority = all.len() * 2 > others.len() + 1;
     if let Some(agreed) = agreed.filter(|_| !is_majority) {
         return agreed;

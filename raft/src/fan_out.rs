@@ -137,7 +137,8 @@ impl FanOut {
     /// read.
     async fn begin_more(&mut self) -> Duration {
         self.ended = 0;
-        let (queue, router) = (self.deliveries.queue, &self.deliveries.router);
+        let queue = self.deliveries.queue;
+        let router = &self.deliveries.router;
         // Any replica could read the queue; the leader alone delivers from it.
         if !router.leads(queue) {
             return LOOK_AGAIN;

@@ -272,7 +272,8 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     let (payload, size) = match &entry.payload {
         EntryPayload::Blank => (PayloadRow::Blank, 0),
         EntryPayload::Normal(proposed) => {
-            let (record, blobs) = (proposed.record().clone(), proposed.blobs().to_vec());
+            let record = proposed.record().clone();
+            let blobs = proposed.blobs().to_vec();
             let size = record.len() + 37 * blobs.len();
             (PayloadRow::Proposal { blobs, record }, size)
         }

@@ -36,7 +36,9 @@ impl Router {
         self.check_level(group, request.level()).await?;
         let time_limit = group.time_limit(&request)?;
         let until = Instant::now() + time_limit;
-        let (mut pauses, mut leader, mut followed) = (Pauses::default(), Leader::of(&group.raft), false);
+        let mut pauses = Pauses::default();
+        let mut leader = Leader::of(&group.raft);
+        let mut followed = false;
         // The cause that is returned when the time runs out during an attempt.
         let mut last = "no reply in time".to_owned();
         loop {

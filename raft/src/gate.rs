@@ -191,7 +191,8 @@ impl Gate {
 
     /// Protects blobs from garbage collection until the entry that names them does; returns those that are missing.
     pub(crate) async fn hold(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
-        let (store, lease) = (self.blobs.clone(), self.lease());
+        let store = self.blobs.clone();
+        let lease = self.lease();
         let held = spawn_blocking(move || {
             let mut missing = Vec::new();
             for blob in blobs {
@@ -211,7 +212,8 @@ impl Gate {
 
     /// Makes all written blobs durable; a disk failure ends the process.
     pub(crate) async fn sync(&self) -> Result<(), String> {
-        let (store, fatal) = (self.blobs.clone(), self.fatal.clone());
+        let store = self.blobs.clone();
+        let fatal = self.fatal.clone();
         let synced = spawn_blocking(move || {
             store.sync().inspect_err(|error| {
                 if let BlobError::SyncFailed(error) = error {

@@ -88,13 +88,15 @@ impl Group {
         (log, fenced): (GroupLog, BTreeSet<u64>),
         replica: Arc<Replica>,
     ) -> Result<Self, RaftError> {
-        let (id, replica_id) = (replica.group(), settings.replica.get());
+        let id = replica.group();
+        let replica_id = settings.replica.get();
         let stopped = |message: String| RaftError::Stopped { group: id, message };
         check_together(&log, &replica)?;
         let config = Arc::new(settings.openraft(id)?);
         let machine = StateMachine::new(replica.clone());
         let last_at_start = log.ends().last.map(|id| id.index);
-        let (slowest, acks) = (Slowest::new(settings.retention.age), QuorumAcks::new(replica_id));
+        let slowest = Slowest::new(settings.retention.age);
+        let acks = QuorumAcks::new(replica_id);
         let progress = (slowest.clone(), acks.clone());
         let peers = GroupNetwork::new(network.clone(), replica_id, replica.clone(), log.clone(), progress);
         let raft = GroupRaft::new(replica_id, config, peers, log.clone(), machine).await;
@@ -290,7 +292,8 @@ impl Group {
 
     /// Refuses what came for other replicas of the group.
     pub(crate) fn check_target(&self, targets: &[u64]) -> Result<(), String> {
-        let (group, own) = (self.id, self.replica_id);
+        let group = self.id;
+        let own = self.replica_id;
         let is_target = targets.contains(&own);
         is_target.then_some(()).ok_or_else(|| format!("group {group}: this is replica {own}, it was for {targets:?}"))
     }
@@ -298,7 +301,8 @@ impl Group {
     /// Refuses requests of a removed replica: it may have a longer log, or a greater term.
     pub(crate) fn check_not_removed(&self, sender: u64) -> Result<(), String> {
         if self.fenced.contains(&sender) {
-            let (group, own) = (self.id, self.replica_id);
+            let group = self.id;
+            let own = self.replica_id;
             return Err(format!(
                 "replica {sender} of group {group} was removed when replica {own} recovered the group: stop its node, \
                  it no longer belongs to this cluster"
@@ -327,7 +331,9 @@ impl Group {
         self.update_slowest();
         let (slowest, slowest_stalled) = self.slowest.get();
         let slowest = self.may_lead_others().then_some(slowest);
-        let (flushed_index, bytes, has_room) = (Some(flushed.index), node_log_bytes, (settings.has_room)());
+        let flushed_index = Some(flushed.index);
+        let bytes = node_log_bytes;
+        let has_room = (settings.has_room)();
         let situation = LogSituation { flushed: flushed_index, slowest, slowest_stalled, bytes, has_room };
         let Some(upto) = settings.retention.purge_upto(situation) else { return };
         if self.log.ends().purged.is_some_and(|purged| purged.index >= upto) {
@@ -417,10 +423,12 @@ pub(crate) fn not_leader(forward: &ForwardToLeader<TypeConfig>) -> StoreError {
 /// Whether log and state can belong together. openraft would start anew, or skip what is missing.
 fn check_together(log: &GroupLog, replica: &Replica) -> Result<(), RaftError> {
     let inconsistent = |message: String| Err(RaftError::Log { group: log.group(), message });
-    let (purged, applied) = (log.ends().purged, replica.applied());
+    let purged = log.ends().purged;
+    let applied = replica.applied();
     if purged > applied {
         let index = |id: Option<crate::types::LogId>| id.map_or("nothing".to_owned(), |id| id.index.to_string());
-        let (purged, applied) = (index(purged), index(applied));
+        let purged = index(purged);
+        let applied = index(applied);
         return inconsistent(format!(
             "the log is purged up to {purged}, but the state ends at {applied}: they belong to different replicas"
         ));

@@ -91,7 +91,9 @@ impl Groups {
         let network = Network::new(&settings.node, settings.peers.clone(), clocks, rate_limit);
         let levels = Arc::<KnownLevels>::default();
         let gate = Gate::new(network.clone(), stores.blobs.clone(), settings.clock.clone(), settings.fatal.clone());
-        let (mut starting, mut replicas, mut wakes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut starting = Vec::new();
+        let mut replicas = Vec::new();
+        let mut wakes = Vec::new();
         for &id in &settings.groups {
             let fan_out = Arc::new(Notify::new());
             let effects = Effects {
@@ -110,7 +112,8 @@ impl Groups {
         let started = try_join_all(starting).await?;
         let groups = started.into_iter().map(|group| (group.id(), Arc::new(group))).collect();
         let flusher = Flusher::new(stores.state.clone(), replicas, unflushed_bytes, settings.fatal.clone());
-        let (blobs, clock) = (stores.blobs.clone(), settings.clock.clone());
+        let blobs = stores.blobs.clone();
+        let clock = settings.clock.clone();
         let router = Router { groups, blobs, clock, network, gate, levels };
         let inner = Inner {
             settings,
@@ -144,13 +147,16 @@ impl Groups {
             tasks.spawn(async move { recovering.recover().await });
             tasks.spawn(fetch_missing_blobs(group.clone(), inner.draining.subscribe()));
             tasks.spawn(freshness::renew(group.clone(), inner.draining.subscribe()));
-            let (batcher, raft, stamping) = (group.batcher.clone(), group.raft.clone(), group.clone());
+            let batcher = group.batcher.clone();
+            let raft = group.raft.clone();
+            let stamping = group.clone();
             tasks.spawn(batcher.run(raft, move || stamping.stamp()));
         }
         for (group, wake) in wakes.into_iter().filter(|(group, _)| *group != GroupId::DIRECTORY) {
             let worker = FanOut::new(group, inner.router.clone(), &inner.settings, wake, inner.draining.subscribe());
             tasks.spawn(worker.run());
-            let (router, clock) = (inner.router.clone(), inner.settings.clock.clone());
+            let router = inner.router.clone();
+            let clock = inner.settings.clock.clone();
             tasks.spawn(copies::finish(group, router, clock, inner.draining.subscribe()));
         }
         tasks.spawn(heartbeat::beat(Duration::from_millis(inner.settings.timing.heartbeat_millis), beats));

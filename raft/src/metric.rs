@@ -162,7 +162,8 @@ impl Fetched {
 
 impl GateMetrics {
     pub(crate) fn new() -> Self {
-        let (missing, passed_on) = (counter!(GATE_MISSING), counter!(BLOBS_PASSED_ON));
+        let missing = counter!(GATE_MISSING);
+        let passed_on = counter!(BLOBS_PASSED_ON);
         Self { missing, near: Fetched::from("near"), far: Fetched::from("far"), passed_on }
     }
 

@@ -108,7 +108,8 @@ async fn fetch_all(group: &Arc<Group>) -> Result<Pass, String> {
     let mut after = None;
     loop {
         let page = named_blobs(group, after).await?;
-        let (fetched_before, mut silent) = (pass.fetched, 0);
+        let fetched_before = pass.fetched;
+        let mut silent = 0;
         let missing = group.gate.hold(page.clone()).await?;
         let fetches = stream::iter(missing).map(|blob| async move {
             (blob, group.gate.fetch(&group.holders(None).sources(blob), blob, Urgency::Bulk).await)
@@ -149,7 +150,8 @@ async fn end(group: &Arc<Group>, pass: &Pass) -> Result<(), String> {
     group.gate.sync().await?;
     group.set_missing_blobs(0);
     // Another snapshot may have been installed in the meantime.
-    let (replica, generation) = (group.replica.clone(), pass.generation);
+    let replica = group.replica.clone();
+    let generation = pass.generation;
     let marked = spawn_blocking(move || replica.mark_complete(generation)).await;
     marked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     if pass.missing > 0 {
@@ -164,7 +166,8 @@ async fn end(group: &Arc<Group>, pass: &Pass) -> Result<(), String> {
 
 /// Counts the missing blobs, to show operators the progress: fetching may take hours.
 async fn count_missing(group: &Arc<Group>) -> Result<(), String> {
-    let (mut after, mut missing) = (None, 0);
+    let mut after = None;
+    let mut missing = 0;
     loop {
         let page = named_blobs(group, after).await?;
         after = page.last().copied();

@@ -246,7 +246,8 @@ impl<'v> Plan<'v> {
 
     /// 4. Demotes a voter that is no longer wanted.
     fn demote_surplus(&self) -> Option<Step> {
-        let (alive, all) = (self.is_replaced(true), self.is_replaced(false));
+        let alive = self.is_replaced(true);
+        let all = self.is_replaced(false);
         let surplus = all.then(|| self.spared(self.members(Role::Active))).flatten();
         let leaving = || alive.then(|| self.spared(self.members(Role::Leaving))).flatten();
         surplus.or_else(leaving).map(Step::Demote)

@@ -140,8 +140,13 @@ impl Group {
         if self.raft.is_leader() {
             return self.confirm_leadership().await;
         }
-        let (raft, network, id, own) = (self.raft.clone(), self.network().clone(), self.id(), self.replica_id());
-        let (acks, freshness, state) = (self.acks.clone(), self.freshness.clone(), self.replica.clone());
+        let raft = self.raft.clone();
+        let network = self.network().clone();
+        let id = self.id();
+        let own = self.replica_id();
+        let acks = self.acks.clone();
+        let freshness = self.freshness.clone();
+        let state = self.replica.clone();
         let send = move || async move {
             let Leader { replica, node } = Leader::of(&raft).ok_or_else(|| "there is no known leader".to_owned())?;
             if replica == own {

@@ -114,7 +114,8 @@ pub fn recover(stores: &Stores, consents: &[Consent], shards: u32, now: UnixMill
             return Err(RaftError::Settings(message));
         }
     }
-    let (mut log, mut state) = (WriteBatch::new(), WriteBatch::new());
+    let mut log = WriteBatch::new();
+    let mut state = WriteBatch::new();
     for consent in consents {
         let on_disk = OnDisk::read(stores, consent.group)?;
         let nothing = || RaftError::Settings(format!("this node has no replica of group {}", consent.group));
@@ -152,7 +153,8 @@ struct OnDisk {
 impl OnDisk {
     /// None if this node has no replica of the group.
     fn read(stores: &Stores, group: GroupId) -> Result<Option<Self>, RaftError> {
-        let (log, state) = (&*stores.log, &*stores.state);
+        let log = &*stores.log;
+        let state = &*stores.state;
         let identity = row::<IdentityRow>(log, group, "identity", &format::identity_key(group))?;
         let vote = row::<VoteRow>(log, group, "vote", &format::vote_key(group))?.map(Vote::from);
         let purged = row::<LogIdRow>(log, group, "purged", &format::purged_key(group))?.map(LogId::from);

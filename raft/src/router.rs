@@ -135,7 +135,8 @@ impl Router {
         if named.is_empty() {
             return Ok(named);
         }
-        let (blobs, now) = (self.blobs.clone(), (self.clock)());
+        let blobs = self.blobs.clone();
+        let now = (self.clock)();
         // It may write, and then wait for the disk.
         let held = runtime::spawn_blocking(move || lease_all(&blobs, &named, now)).await;
         held.map_err(|error| StoreError::Internal(format!("blob lease cancelled: {error}")))?

@@ -35,7 +35,8 @@ pub const CACHE_BYTES_MIN: usize = 16 * 1024 * 1024;
 /// start (entries stay in memory until they are applied). Of the blobs, only the small rows are worth caching: chunks
 /// are read once, in order, and are in the page cache of the system.
 fn profiles(cache_bytes: usize) -> [Profile; 3] {
-    let (log_bytes, blob_bytes) = (cache_bytes / 16, cache_bytes / 8);
+    let log_bytes = cache_bytes / 16;
+    let blob_bytes = cache_bytes / 8;
     [
         Profile::log().with_write_buffer_bytes(LOG_BUFFER_BYTES).with_cache_bytes(log_bytes),
         Profile::state().with_cache_bytes(cache_bytes - log_bytes - blob_bytes),

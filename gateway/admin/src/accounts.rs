@@ -196,7 +196,9 @@ pub(crate) async fn create(
         Some(password) => Some(passwords::verifiers(&api, address.domain(), password).await?),
         None => None,
     };
-    let (named, display_name, verifiers) = (address.clone(), new.display_name.clone(), password.clone());
+    let named = address.clone();
+    let display_name = new.display_name.clone();
+    let verifiers = password.clone();
     let create = match new.site {
         None => DirectoryCommand::CreateAccount { address, display_name, password: verifiers, quota },
         Some(site) => {

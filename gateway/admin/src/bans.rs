@@ -61,7 +61,8 @@ pub(crate) async fn list(State(api): State<Api>) -> Result<Json<Vec<BanView>>, A
 }
 
 async fn in_force(api: &Api) -> Result<BTreeMap<Network, Ban>, ApiError> {
-    let (mut cursor, mut bans) = (Cursor { counters: [u64::MAX; FEEDS], bans: 0 }, BTreeMap::new());
+    let mut cursor = Cursor { counters: [u64::MAX; FEEDS], bans: 0 };
+    let mut bans = BTreeMap::new();
     loop {
         let answer = api.client.query_protection(ProtectionQuery::Changes(cursor), Freshness::Now).await?;
         let ProtectionAnswer::Changes(changes) = answer else { return Err(ApiError::unexpected_reply(answer)) };

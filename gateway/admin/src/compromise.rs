@@ -130,7 +130,8 @@ pub(crate) async fn problems(client: &StoreClient) -> Vec<String> {
 }
 
 async fn held(api: &Api, account: &Account) -> Result<(u64, Vec<HeldMessage>), ApiError> {
-    let (mut count, mut listed) = (0, Vec::new());
+    let mut count = 0;
+    let mut listed = Vec::new();
     measures::visit_all_mail(&api.client, account, |shard, item| {
         let held: Vec<_> = item.recipients.iter().filter(|to| to.state == RecipientState::Held).collect();
         count += u64::from(!held.is_empty());

@@ -46,7 +46,8 @@ fn is_nearly_all(hosts: &[&str], covered: &[RangeInclusive<u128>]) -> bool {
     let size = |range: &RangeInclusive<u128>| range.end() - range.start() + 1;
     let total: u128 = hosts.iter().map(size).sum();
     let common = |one: &RangeInclusive<u128>, other: &RangeInclusive<u128>| {
-        let (first, last) = (one.start().max(other.start()), one.end().min(other.end()));
+        let first = one.start().max(other.start());
+        let last = one.end().min(other.end());
         if first <= last { last - first + 1 } else { 0 }
     };
     let inside: u128 = hosts.iter().flat_map(|host| covered.iter().map(move |range| common(host, range))).sum();

@@ -139,7 +139,8 @@ impl Search<'_> {
         mailbox: &MailboxInfo,
     ) -> Result<(), ApiError> {
         let mut last = mailbox.uid_next.get().saturating_sub(1);
-        let (mut here, mut seen) = (MESSAGES_MAX, 0);
+        let mut here = MESSAGES_MAX;
+        let mut seen = 0;
         while last > 0 && seen < mailbox.messages {
             if here == 0 || self.left == 0 || self.found.len() >= FOUND_MAX {
                 self.complete = false;
@@ -167,7 +168,8 @@ impl Search<'_> {
         mailbox: MailboxId,
         mut uids: UidSet,
     ) -> Result<(u64, Vec<Message>), ApiError> {
-        let (mut count, mut matching) = (0, Vec::new());
+        let mut count = 0;
+        let mut matching = Vec::new();
         while !uids.is_empty() {
             let page = PageQuery::Messages { mailbox, uids: uids.clone(), with_summary: true };
             let AccountAnswer::Messages(messages) = self.query_account(location, AccountQuery::Page(page)).await?

@@ -147,7 +147,8 @@ async fn usage(api: &Api, domain: &Domain) -> Result<(u64, u64), ApiError> {
         DirectoryAnswer::Cluster(cluster) => cluster.map_or(0, |cluster| cluster.shards),
         other => return Err(ApiError::unexpected_reply(other)),
     };
-    let (mut bytes, mut messages) = (0, 0);
+    let mut bytes = 0;
+    let mut messages = 0;
     for shard in 1..=shards {
         let answer = api.client.store().query(GroupId::new(shard), Query::DomainUsage, Freshness::Now).await?.answer;
         let Answer::DomainUsage(rows) = answer else { return Err(ApiError::unexpected_reply(answer)) };

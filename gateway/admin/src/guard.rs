@@ -41,7 +41,8 @@ pub(crate) async fn operators_only(State(api): State<Api>, request: Request, nex
         metrics::counter!("securanet_admin_unauthorized_total").increment(1);
         return unauthorized().into_response();
     }
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let response = next.run(request).await;
     let status = response.status().as_u16();
     if method == Method::GET {

@@ -35,7 +35,8 @@ impl HeldId {
         let numbers: Result<Vec<u64>, _> = text.split('-').map(str::parse).collect();
         let Ok([queue, item, target, position, account]) = numbers.as_deref() else { return Err(unknown()) };
         let short = |number: &u64| u32::try_from(*number).map_err(|_| unknown());
-        let (target, account) = (GroupId::new(short(target)?), AccountId::new(*account));
+        let target = GroupId::new(short(target)?);
+        let account = AccountId::new(*account);
         let key = HeldKey { item: *item, target, position: short(position)?, account };
         Ok(Self { queue: GroupId::new(short(queue)?), key })
     }

@@ -156,7 +156,8 @@ pub(crate) async fn rename(
     input::Json(new): input::Json<NewName>,
 ) -> Result<StatusCode, ApiError> {
     let account = find(&api, &address).await?;
-    let (from, to) = (MailboxName::parse(&name)?, MailboxName::parse(&new.name)?);
+    let from = MailboxName::parse(&name)?;
+    let to = MailboxName::parse(&new.name)?;
     done(api.client.rename_mailbox(location(&account), &from, &to).await?)?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -131,7 +131,8 @@ pub(crate) async fn all_existing(client: &StoreClient, typed: &[String]) -> Resu
 }
 
 fn taken(new: &Address, stored: &Address) -> ApiError {
-    let (new, stored) = (new.to_string(), stored.to_string());
+    let new = new.to_string();
+    let stored = stored.to_string();
     let shown = visible(&stored);
     ApiError::conflict(format!("{shown} exists already and is another spelling of {new}"))
         .remedy(format!("remove it first, or create {new} as an alias of it"))

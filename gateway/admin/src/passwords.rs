@@ -176,7 +176,8 @@ pub(crate) async fn add_app(
     let rule = new.rule()?;
     for _ in 0..DRAWS_MAX {
         let made = tokio::task::spawn_blocking(password::make_app_password).await.map_err(ApiError::internal)??;
-        let (label, verifiers) = (new.label.clone(), made.verifiers);
+        let label = new.label.clone();
+        let verifiers = made.verifiers;
         // Without restrictions, stores of the previous release can add it too.
         let command = match rule == AppPasswordRule::default() {
             true => DirectoryCommand::AddAppPassword { account: account.id, label, verifiers },

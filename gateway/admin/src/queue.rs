@@ -347,7 +347,8 @@ pub(crate) async fn list(
     let shards = shards(&api).await?;
     let mut group = after.map_or(1, |after| after.group.get());
     let mut before = after.map(|after| after.item).filter(|item| *item > 0);
-    let (mut items, mut lines) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut lines = 0;
     while group <= shards {
         let of = GroupId::new(group);
         let rows_max = ROWS_MAX - u32::try_from(items.len()).unwrap_or(ROWS_MAX);
@@ -495,7 +496,8 @@ fn log_id_created(text: &str) -> Option<u64> {
 /// The items with a log id. They are searched from the newest one back to the creation time of the id.
 async fn by_log_id(api: &Api, group: GroupId, id: &str, log_id_created: u64) -> Result<Vec<ItemView>, ApiError> {
     let filter = Filter { ended: true, ..Filter::default() };
-    let (mut found, mut before) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut before = None;
     loop {
         let (items, next) = page(api, group, filter.clone(), before, ROWS_MAX).await?;
         let are_older = items.last().is_some_and(|item| item.queued.get() + CLOCK_SKEW_MILLIS < log_id_created);

@@ -101,7 +101,8 @@ pub(crate) async fn accept_all(listener: TcpListener, router: Router, shutdown: 
                     tracing::debug!(%peer, "HTTP connection refused, too many from this address");
                     continue;
                 };
-                let (router, shutdown) = (router.clone(), shutdown.clone());
+                let router = router.clone();
+                let shutdown = shutdown.clone();
                 connections.spawn(async move {
                     connection(stream, peer, router, &shutdown).await;
                     drop((counted, permit));

@@ -102,7 +102,8 @@ fn lines(data: &[u8], piece: usize) -> Vec<Line> {
 pub fn fuzz_srs(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let Ok(sender) = Address::parse(text) else { return };
-    let (srs, now) = (Srs::new(&[7; 32]), UnixMillis::new(1_790_000_000_000));
+    let srs = Srs::new(&[7; 32]);
+    let now = UnixMillis::new(1_790_000_000_000);
     assert!(srs.restore(&sender, now).is_err(), "an unsigned address is refused");
     let Some(rewritten) = srs.address(&sender, sender.domain(), now) else { return };
     assert!(rewritten.local().len() <= 64 && Srs::is_rewritten(&rewritten), "{rewritten}");

@@ -119,7 +119,8 @@ pub(crate) async fn put(
     (book, name): (&BookPath, &str),
     request: &Request,
 ) -> Result<Response, Refusal> {
-    let (owner, condition) = (session.writer(book)?, condition(request)?);
+    let owner = session.writer(book)?;
+    let condition = condition(request)?;
     let invalid = || Refusal::carddav("valid-address-data");
     let text = std::str::from_utf8(&request.body).map_err(|_| invalid())?;
     let parsed = VCard::parse(text).map_err(|_| invalid())?;

@@ -38,8 +38,8 @@ pub(crate) struct Wanted {
 impl Wanted {
     pub(crate) fn of(request: &Element) -> Result<Self, Refusal> {
         let Some(prop) = request.child(DAV, "prop") else {
-            let (names, has_values) =
-                (BASIC.map(|name| Name::new(DAV, name)).into(), request.child(DAV, "propname").is_none());
+            let names = BASIC.map(|name| Name::new(DAV, name)).into();
+            let has_values = request.child(DAV, "propname").is_none();
             return Ok(Self { names, is_named: false, has_values, data: None });
         };
         if prop.children.len() > PROPERTIES_MAX {
@@ -88,7 +88,8 @@ impl Node {
                 }
             }
         }
-        let (mut found, mut missing) = (String::new(), String::new());
+        let mut found = String::new();
+        let mut missing = String::new();
         for name in &wanted.names {
             match if name.parts() == (CARDDAV, "address-data") { data.take() } else { self.value(session, name) } {
                 Some(value) => found += &name.around(if wanted.has_values { &value } else { "" }),
@@ -179,7 +180,8 @@ fn value_of_book(path: &BookPath, book: &Book, name: &Name) -> Option<String> {
 pub(crate) async fn find(session: Session, resource: Resource, request: &Request) -> Result<Response, Refusal> {
     let is_empty = request.body.trim_ascii().is_empty();
     let body = if is_empty { Element::default() } else { xml::parse(&request.body).map_err(Refusal::bad_request)? };
-    let (wanted, has_members) = (Wanted::of(&body)?, request.header("depth") != Some("0"));
+    let wanted = Wanted::of(&body)?;
+    let has_members = request.header("depth") != Some("0");
     let items = match resource {
         Resource::Root => vec![Item::Node(Node::Root)],
         Resource::Principal => vec![Item::Node(Node::Principal(session.audience().await? != Audience::Nothing))],

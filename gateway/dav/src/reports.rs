@@ -63,7 +63,8 @@ async fn query(session: &Session, book: &BookPath, report: &Element) -> Result<V
         }
         Err(other) => return Err(other),
     };
-    let (results_max, path) = (limit(report, CARDDAV)?.min(results_max), book.clone());
+    let results_max = limit(report, CARDDAV)?.min(results_max);
+    let path = book.clone();
     let searched = tokio::task::spawn_blocking(move || search(&view, (&path, &filter), results_max)).await;
     let (mut items, is_complete) = searched.map_err(|error| StoreError::Internal(error.to_string()))?;
     items.extend((!is_complete).then(|| Item::truncated(session, book)));
@@ -72,7 +73,9 @@ async fn query(session: &Session, book: &BookPath, report: &Element) -> Result<V
 
 /// The matching cards, and whether these are all.
 fn search(view: &View, (book, filter): (&BookPath, &Filter), results_max: usize) -> (Vec<Item>, bool) {
-    let (needles, began, mut items) = (filter.needles(), Instant::now(), Vec::new());
+    let needles = filter.needles();
+    let began = Instant::now();
+    let mut items = Vec::new();
     for (_, entry) in view.copy.candidates(needles.as_deref(), "").filter(|(_, entry)| view.audience.sees(&entry.card))
     {
         let matches = VCard::parse(&entry.card.text).is_ok_and(|card| filter.matches(&card));

@@ -34,7 +34,8 @@ fn position(token: &str, prefix: &str) -> Option<Position> {
 }
 
 pub(crate) async fn changes(session: &Session, book: &BookPath, report: &Element) -> Result<Vec<Item>, Refusal> {
-    let (results_max, view) = (reports::limit(report, DAV)?, session.open_whole(book).await?);
+    let results_max = reports::limit(report, DAV)?;
+    let view = session.open_whole(book).await?;
     let given = report.child(DAV, "sync-token").map_or("", |token| token.text.trim());
     let from = position(given, &prefix(session, (book, &view.audience))).filter(|from| from.continues_in(view.book()));
     let from = from.ok_or_else(|| Refusal::dav("valid-sync-token"))?;

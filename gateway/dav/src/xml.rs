@@ -89,7 +89,9 @@ pub(crate) fn parse(body: &[u8]) -> Result<Element, String> {
     let text = std::str::from_utf8(body).map_err(|_| "it is not UTF-8")?;
     let mut reader = NsReader::from_str(text.trim_start_matches('\u{feff}'));
     reader.config_mut().expand_empty_elements = true;
-    let (mut open, mut elements, mut attributes) = (Vec::<Element>::new(), 0, 0);
+    let mut open = Vec::<Element>::new();
+    let mut elements = 0;
+    let mut attributes = 0;
     loop {
         let text = match reader.read_resolved_event().map_err(|error| error.to_string())? {
             (space, Event::Start(start)) => {

@@ -57,7 +57,8 @@ fn may_be_from(field: &Field<'_>) -> bool {
 }
 
 fn only_domain(value: &[u8]) -> Option<DomainName> {
-    let (mut only, mut count) = (None, 0);
+    let mut only = None;
+    let mut count = 0;
     for address in addresses(value) {
         let has_sign = |text: &Vec<u8>| encoded_word::decode(text).contains('@');
         match address.host.as_deref() {
@@ -91,7 +92,8 @@ fn only_domain(value: &[u8]) -> Option<DomainName> {
 /// Whether one address has two `@` outside of quotes, as in `a@a.example b@b.example`: programs differ on which counts.
 /// A display name before angle brackets, and a route within them, are no part of the address.
 fn has_joined_addresses(value: &[u8]) -> bool {
-    let (mut cursor, mut signs) = (Cursor::new(value), 0_usize);
+    let mut cursor = Cursor::new(value);
+    let mut signs = 0_usize;
     while let Some(byte) = cursor.peek() {
         if byte == b'"' && cursor.quoted().is_some() || byte == b'(' && cursor.comment().is_some() {
             continue;
@@ -113,7 +115,8 @@ fn has_joined_addresses(value: &[u8]) -> bool {
 
 /// The texts with an `@` in angle brackets, outside of quotes and comments.
 fn bracketed(value: &[u8]) -> Vec<&[u8]> {
-    let (mut cursor, mut found) = (Cursor::new(value), Vec::new());
+    let mut cursor = Cursor::new(value);
+    let mut found = Vec::new();
     while let Some(byte) = cursor.peek() {
         if byte == b'"' && cursor.quoted().is_some() || byte == b'(' && cursor.comment().is_some() {
             continue;

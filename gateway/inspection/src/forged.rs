@@ -112,7 +112,10 @@ impl ForgedResults {
 
 /// The first word of a value, without comments and quoting; `None` if it does not end.
 fn authserv_id(value: &[u8]) -> Option<String> {
-    let (mut id, mut bytes, mut depth, mut is_quoted) = (Vec::new(), value.iter(), 0_usize, false);
+    let mut id = Vec::new();
+    let mut bytes = value.iter();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
     loop {
         match *bytes.next()? {
             b'\\' => id.extend(bytes.next().filter(|_| depth == 0)),

@@ -49,7 +49,8 @@ pub fn fuzz_message(data: &[u8]) {
     let whole = filtered(data, data.len().max(1));
     assert_eq!(filtered(data, 3), whole);
     assert_eq!(filtered(&whole, 5), whole);
-    let (message, dns) = (collected(data, 7), Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0)));
+    let message = collected(data, 7);
+    let dns = Uniform(b"v=DMARC1; p=reject", AtomicUsize::new(0));
     author::assert_is_shown(&message);
     drop(relay::client(&message.header));
     let (Ok(verifier), Ok(id)) = (&*VERIFIER, DomainName::parse("mx.example")) else { unreachable!("fixed input") };

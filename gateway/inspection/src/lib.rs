@@ -95,7 +95,8 @@ impl Checks {
     /// The cause, if the verifier cannot be created.
     pub fn with_names(dns: Dns, names: Option<Names>) -> Result<Self, String> {
         let large_headers = Arc::new(Semaphore::new(message::LARGE_HEADERS_MAX));
-        let (dns, verifier) = (Guarded::new(dns), Verifier::new()?);
+        let dns = Guarded::new(dns);
+        let verifier = Verifier::new()?;
         Ok(Self(Arc::new(Shared { dns, verifier, names, large_headers, tally: Tally::default() })))
     }
 }

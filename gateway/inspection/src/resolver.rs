@@ -68,7 +68,8 @@ impl Guarded {
 
     /// The query is a task, because an outage of several resolvers is detected later than a message stops waiting.
     fn query(&self, name: &str, kind: Kind) -> JoinHandle<Result<Vec<Value>, Temporary>> {
-        let (this, name) = (self.clone(), name.to_owned());
+        let this = self.clone();
+        let name = name.to_owned();
         tokio::spawn(async move {
             let answer = this.dns.records(&name, kind).await;
             this.note(if let Err(DnsFailure::ResolverUnavailable(cause)) = &answer { Some(cause) } else { None });

@@ -98,7 +98,8 @@ impl Servers {
         for some in ids.chunks(USERS_PER_SEARCH) {
             // For each search anew, so that logins get their turn in between.
             let _request = self.requests.acquire().await;
-            let (users, now) = (self.users(some).await?, clock::now());
+            let users = self.users(some).await?;
+            let now = clock::now();
             for id in some {
                 let state = users.get(id).map(|user| (user, access(user, &self.schema, now)));
                 let fault = match state {

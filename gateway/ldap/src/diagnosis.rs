@@ -32,7 +32,8 @@ impl Servers {
 
     /// The steps up to a search at each server, then those of a user.
     pub(crate) async fn test(&self, user: Option<&str>, password: Option<&[u8]>, dns: &ServiceLookup) -> Vec<TestStep> {
-        let (mut steps, mut is_reached) = (Vec::new(), false);
+        let mut steps = Vec::new();
+        let mut is_reached = false;
         for slot in &self.slots {
             let result = self.test_server(slot, &mut steps).await;
             is_reached |= result.is_ok();
@@ -131,7 +132,8 @@ impl Servers {
 
     /// The only user with this address or login name.
     pub(crate) async fn find_user(&self, name: &str) -> Result<FoundUser, SourceFault> {
-        let (typed, short) = (format!("smtp:{name}"), name.rsplit('\\').next().unwrap_or(name));
+        let typed = format!("smtp:{name}");
+        let short = name.rsplit('\\').next().unwrap_or(name);
         let values = [(Field::Mail, name), (Field::Addresses, &typed), (Field::Principal, name), (Field::Login, short)];
         let mapped = values.into_iter().filter(|(field, _)| !self.schema.of(*field).is_empty());
         let by_name = Filter::Or(mapped.map(|(field, value)| Filter::equal(self.schema.of(field), value)).collect());

@@ -275,7 +275,9 @@ fn addresses(raw: &RawEntry, schema: &Schema) -> (Vec<Address>, Vec<String>) {
     }
     // Another attribute than proxyAddresses may have addresses without a type.
     texts.extend(proxies().filter_map(|text| without_prefix(text, "smtp:").or((!text.contains(':')).then_some(text))));
-    let (mut valid, mut invalid, mut seen) = (Vec::new(), Vec::new(), std::collections::HashSet::new());
+    let mut valid = Vec::new();
+    let mut invalid = Vec::new();
+    let mut seen = std::collections::HashSet::new();
     for text in texts {
         match address(text) {
             Some(address) => valid.extend(seen.insert(address.canonical()).then_some(address)),

@@ -47,7 +47,8 @@ pub(crate) fn of(source: &Source, server: &Server, step: Step, error: &LdapError
 
 /// The fault of an attribute that a user's entry does not show, or not with a valid value.
 pub(crate) fn unreadable_at(source: &Source, dn: &str, attribute: &str) -> SourceFault {
-    let (reader, base) = (&source.reader, &source.mapping.base);
+    let reader = &source.reader;
+    let base = &source.mapping.base;
     let cause = format!(
         "the service account {reader} cannot read a valid {attribute} of {dn:?}, so disabled users and lockouts cannot be \
          recognised"

@@ -39,7 +39,8 @@ pub fn fuzz_filter(data: &[u8]) {
 /// A request of a client: the needles of its filter exclude no card that the filter matches.
 pub fn fuzz_request(data: &[u8]) {
     let Ok(Message { operation: Operation::Search(Some(search)), .. }) = Message::decode(data) else { return };
-    let (matcher, index) = (Matcher::new(&search.filter), index());
+    let matcher = Matcher::new(&search.filter);
+    let index = index();
     let is_candidate = matcher.needles().is_none_or(|needles| needles.iter().any(|needle| needle.is_in(&index)));
     assert!(is_candidate || matcher.matches(&index) != Some(true));
 }

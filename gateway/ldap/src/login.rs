@@ -141,7 +141,8 @@ impl Servers {
         entry: &LoginEntry,
         password: &[u8],
     ) -> Result<BindOutcome, SourceFault> {
-        let (search, pdc) = (self.search_for(id), self.pdc_by_dns.lock().clone());
+        let search = self.search_for(id);
+        let pdc = self.pdc_by_dns.lock().clone();
         for slot in self.slots.iter().chain(pdc.as_deref()) {
             let Ok((entries, _)) = self.search_at(slot, &search).await else { continue };
             let is_current = |user: &RawEntry| entry::password_set(user, &self.schema) >= entry.password_set;

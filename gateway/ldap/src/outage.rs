@@ -64,7 +64,8 @@ async fn read_again(ldap: &Ldap, servers: &Servers) {
 
 /// Whether the directory has stored it.
 async fn report(ldap: &Ldap, servers: &Servers, text: Option<String>) -> bool {
-    let (source, subject) = (servers.source.name.clone(), ProblemSubject::Outage(ldap.settings.gateway.clone()));
+    let source = servers.source.name.clone();
+    let subject = ProblemSubject::Outage(ldap.settings.gateway.clone());
     let command = SourceCommand::Report { source, subject, problem: text.map(|text| (text, VALID_SECONDS)) };
     ldap.store.directory(command.into()).await.is_ok()
 }

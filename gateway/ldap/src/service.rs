@@ -65,7 +65,8 @@ impl Ldap {
     /// Like [`Self::new`]; it shares the copy of the company address list with the rest of the process.
     #[must_use]
     pub fn with_books(books: Arc<AddressBooks>, known: Arc<KnownSources>, settings: LdapSettings) -> Arc<Self> {
-        let (store, worker) = (books.store().clone(), WorkerId(*request_id().bytes()));
+        let store = books.store().clone();
+        let worker = WorkerId(*request_id().bytes());
         Arc::new(Self { store, books, known, settings, worker, servers: Mutex::default() })
     }
 
@@ -243,7 +244,8 @@ impl SourceClient for Ldap {
                  targetAddress to move it here, or repair the mailbox on Exchange"
             );
             tracing::error!(%source, "mail loop refused: {text}");
-            let (source, subject) = (source.clone(), ProblemSubject::Loop(address.canonical()));
+            let source = source.clone();
+            let subject = ProblemSubject::Loop(address.canonical());
             let command = SourceCommand::Report { source, subject, problem: Some((text, LOOP_SHOWN_SECONDS)) };
             drop(tokio::time::timeout(REPORT_TIMEOUT, self.store.directory(command.into())).await);
         })

@@ -28,7 +28,8 @@ pub fn fuzz_stuffing(data: &[u8]) {
 }
 
 fn stuff(data: &[u8], piece: usize) -> Vec<u8> {
-    let (mut stuffing, mut out) = (Stuffing::default(), Vec::new());
+    let mut stuffing = Stuffing::default();
+    let mut out = Vec::new();
     data.chunks(piece).for_each(|piece| stuffing.push(piece, &mut out));
     stuffing.finish(&mut out);
     out

@@ -172,7 +172,8 @@ impl<'a> Commit<'a> {
         commands: Vec<Command>,
         sender: &ReversePath,
     ) -> Result<Executed, StoreError> {
-        let (store, request) = (&self.smtp.store, client::request(group, commands));
+        let store = &self.smtp.store;
+        let request = client::request(group, commands);
         if !fallback_queue::can_requeue(&request.commands) {
             return in_time(store.commit(&request)).await;
         }

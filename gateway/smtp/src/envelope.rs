@@ -111,7 +111,8 @@ pub(crate) struct Recipient {
 impl Recipient {
     /// Its accounts, for the plan of local delivery.
     pub(crate) fn local(&self) -> local_delivery::Recipient<'_> {
-        let (accounts, onward) = (self.accepted.accounts(), self.accepted.onward());
+        let accounts = self.accepted.accounts();
+        let onward = self.accepted.onward();
         let is_role = matches!(self.accepted, Accepted::Local { role: true, .. });
         let has_quota = quota_account(accounts, onward.iter().map(|onward| &onward.by), is_role).is_some();
         local_delivery::Recipient { address: &self.rcpt.recipient, accounts, has_quota }
@@ -180,9 +181,11 @@ impl Envelope {
 
     /// The same envelope for a part of its copies.
     pub(crate) fn with_recipients(&self, recipients: Vec<Recipient>) -> Self {
-        let (tenants, submitter, outbound_queue) =
-            (self.tenants.clone(), self.submitter.clone(), self.outbound_queue.clone());
-        let (hold_until, deliver_by) = (self.hold_until, self.deliver_by);
+        let tenants = self.tenants.clone();
+        let submitter = self.submitter.clone();
+        let outbound_queue = self.outbound_queue.clone();
+        let hold_until = self.hold_until;
+        let deliver_by = self.deliver_by;
         Self {
             recipients,
             tenants,

@@ -66,7 +66,9 @@ pub fn fuzz_content(data: &[u8]) {
     }
     let expect = reference(&wire, setting, dotted);
     let mut scanner = if dotted { ContentScanner::dotted(setting) } else { ContentScanner::counted(setting) };
-    let (mut content, mut fault, mut used) = (Vec::new(), None, 0);
+    let mut content = Vec::new();
+    let mut fault = None;
+    let mut used = 0;
     'pieces: for piece in wire.chunks(usize::from(*step).max(1)) {
         let mut input = piece;
         loop {
@@ -179,8 +181,10 @@ fn reference(wire: &[u8], setting: BareNewline, dotted: bool) -> Reading {
         let at = wire.windows(end.len()).position(|window| window == end).unwrap_or(wire.len() - end.len());
         (&wire[..at + 2], at + end.len())
     };
-    let (mut fault, mut content) = (None, Vec::new());
-    let (mut rest, mut after_crlf) = (body, true);
+    let mut fault = None;
+    let mut content = Vec::new();
+    let mut rest = body;
+    let mut after_crlf = true;
     while !rest.is_empty() {
         let end = rest.iter().position(|byte| matches!(byte, b'\r' | b'\n')).unwrap_or(rest.len());
         let (text, after) = rest.split_at(end);

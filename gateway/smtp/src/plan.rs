@@ -121,8 +121,8 @@ pub(crate) fn acceptances(
     messages: &[(TenantId, Ingested)],
     info: MessageInfo<'_>,
 ) -> Vec<Acceptance> {
-    let (copies, remote) =
-        (local_copies(envelope, messages, info, false).0, RemoteCopies::new(envelope, messages, false));
+    let copies = local_copies(envelope, messages, info, false).0;
+    let remote = RemoteCopies::new(envelope, messages, false);
     let all: Vec<_> = (0..copies.count() + remote.len()).collect();
     let builder = RequestBuilder { envelope, messages, info, copies: &copies, remote: &remote };
     builder.acceptances(&all).into_iter().map(|(acceptance, _)| acceptance).collect()

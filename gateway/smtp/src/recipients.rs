@@ -253,7 +253,8 @@ impl Recipients {
             Some(address) => self.domain(address).await?.is_some(),
             None => false,
         };
-        let (srs, now) = (&self.cluster().await?.srs, clock::now());
+        let srs = &self.cluster().await?.srs;
+        let now = clock::now();
         let routes = match &self.exchange {
             Some(exchange) if exchange.exists().await? => self.store.exchange_routes_for(&onward, submitted).await?,
             _ => vec![None; onward.len()],

@@ -96,7 +96,10 @@ impl Web {
             true => service.too_large(&head.method, route.body_bytes_max),
             false => Response::text(StatusCode::BAD_REQUEST, error),
         })?;
-        let (method, uri, headers, key) = (head.method, head.uri, head.headers, client.key.clone());
+        let method = head.method;
+        let uri = head.uri;
+        let headers = head.headers;
+        let key = client.key.clone();
         Ok(service.respond(Request { method, uri, headers, body, login, key }).await)
     }
 

@@ -21,7 +21,8 @@ impl Unsubscribe {
                 "this link is not valid; use the whole link of the message",
             ));
         };
-        let (shown_list, shown_member) = (escape(&list.to_string()), escape(&member.to_string()));
+        let shown_list = escape(&list.to_string());
+        let shown_member = escape(&member.to_string());
         if request.method != Method::POST {
             return Ok(page(&format!(
                 "<p>Remove {shown_member} from the list {shown_list}?</p>\n<form method=\"post\">\

@@ -11,7 +11,8 @@ pub(crate) fn call_error(address: &str, status: &Status) -> anyhow::Error {
 
 /// The innermost cause of a failed call, such as "connection refused", without the layers of tonic and h2 around it.
 pub(super) fn cause(status: &Status) -> String {
-    let (mut text, mut source) = (status.message().to_owned(), status.source());
+    let mut text = status.message().to_owned();
+    let mut source = status.source();
     while let Some(error) = source {
         (text, source) = (error.to_string(), error.source());
     }

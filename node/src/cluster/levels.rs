@@ -45,8 +45,10 @@ pub(crate) struct Agreement {
 impl Agreement {
     /// From the node list and the stores' reports. A node that does not respond may support only the first level.
     pub(crate) fn of(nodes: &[Node], reports: &Reports) -> Self {
-        let (mut common, mut prepared) = (Level::NEWEST, Level::NEWEST);
-        let (mut levels, mut outdated) = (levels_of(reports), Vec::new());
+        let mut common = Level::NEWEST;
+        let mut prepared = Level::NEWEST;
+        let mut levels = levels_of(reports);
+        let mut outdated = Vec::new();
         for node in nodes.iter().filter(|node| node.state != NodeState::Removed) {
             let known = supported_by(node, reports);
             common = common.min(known.unwrap_or_default());
@@ -122,7 +124,8 @@ pub(crate) async fn raise_until(survey: Survey, shutdown: Shutdown) {
 
 async fn raise(survey: &Survey) {
     let is_complete = || {
-        let (levels, mut groups) = (survey.groups.levels(), survey.groups.ids());
+        let levels = survey.groups.levels();
+        let mut groups = survey.groups.ids();
         survey.reporter.directory.level() >= Level::NEWEST && groups.all(|group| levels.of(group) >= Level::NEWEST)
     };
     if is_complete() {

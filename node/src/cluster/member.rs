@@ -120,7 +120,8 @@ impl ClusterMember {
         let alone = Settings::alone(self.member.node.as_str(), shards, Arc::new(clock::now));
         let voters = if self.member.founder { alone.voters.clone() } else { Vec::new() };
         let bulk_bytes_per_second = self.bulk_bytes_per_second.unwrap_or(alone.bulk_bytes_per_second);
-        let (replica, peers) = (self.member.replica, self.peers.clone());
+        let replica = self.member.replica;
+        let peers = self.peers.clone();
         Settings { replica, voters, peers, bulk_bytes_per_second, ..alone }
     }
 
@@ -233,7 +234,8 @@ impl ClusterMember {
         let cluster = self.await_cluster(groups, shards).await;
         create_authority(groups, ClusterId::new(cluster.id)).await?;
         change(groups, DirectoryCommand::FoundCluster(self.facts.clone())).await?;
-        let (node, replica) = (self.member.node.clone(), Some(self.member.replica));
+        let node = self.member.node.clone();
+        let replica = Some(self.member.replica);
         let identity = Identity { node, cluster: ClusterId::new(cluster.id), replica };
         Box::pin(renewal::sign(&self.files, groups, &identity)).await?;
         tracing::info!(node = %self.member.node, site = %self.facts.site, cluster = %identity.cluster, "cluster created");
@@ -250,7 +252,9 @@ impl ClusterMember {
         tasks: &mut JoinSet<()>,
     ) {
         drop(self.opened.set(store));
-        let (member, groups, shutdown) = (self.clone(), groups.clone(), shutdown.clone());
+        let member = self.clone();
+        let groups = groups.clone();
+        let shutdown = shutdown.clone();
         tasks.spawn(async move {
             tokio::select! {
                 () = shutdown.draining() => {}
@@ -283,7 +287,8 @@ impl ClusterMember {
             socket.with_context(|| format!("cannot listen on cluster.address {}: choose another one", self.address))?;
         *self.bound.lock() = Some(socket.local_addr()?);
         tracing::info!(address = %socket.local_addr()?, node = %shown.node, cluster = %shown.cluster, "listening for other nodes");
-        let (files, signer) = (self.files.clone(), Signer::Itself(groups.clone()));
+        let files = self.files.clone();
+        let signer = Signer::Itself(groups.clone());
         tasks.spawn(renewal::maintain(files, credentials.clone(), signer, shutdown.clone()));
         let serving = serve(socket, credentials, self.served((groups, reporter), shutdown), shutdown.clone());
         *self.serving.lock() = Some(tokio::spawn(serving));
@@ -300,8 +305,11 @@ impl ClusterMember {
             peers: self.peers.clone(),
             old_copy: self.old_copy.clone(),
         };
-        let (opened, node_list, admission) = (self.opened.clone(), self.node_list.clone(), reporter.admission.clone());
-        let (is_store, old_copy) = (stores_only(node_list.clone()), self.old_copy.clone());
+        let opened = self.opened.clone();
+        let node_list = self.node_list.clone();
+        let admission = reporter.admission.clone();
+        let is_store = stores_only(node_list.clone());
+        let old_copy = self.old_copy.clone();
         let may_replicate = move |request| old_copy.admit(is_store(request)?);
         let nodes = StoreService::routes(opened, node_list, admission, shutdown.clone())
             .add_service(InterceptedService::new(groups.replication().into_server(), may_replicate))

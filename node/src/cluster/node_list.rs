@@ -72,7 +72,8 @@ fn not_a_store(node: &NodeName) -> String {
 impl NodeEntry {
     /// From the response to a join request.
     pub(super) fn from_join(store: &StoreAddress) -> Self {
-        let (address, site) = (Some(store.address.clone()), store.site.clone());
+        let address = Some(store.address.clone());
+        let site = store.site.clone();
         Self { address, site, store: true, removed: false, replica: None, removed_by_recovery: false }
     }
 
@@ -285,7 +286,8 @@ impl LinkPeers {
 impl Peers for LinkPeers {
     fn channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
         let name: NodeName = node.parse().ok()?;
-        let (link, address) = (self.link.get()?, self.node_list.address(&name)?);
+        let link = self.link.get()?;
+        let address = self.node_list.address(&name)?;
         let endpoint = (address, self.node_list.expect(&name));
         let mut peers = self.peers.lock();
         let key = (node.to_owned(), class);

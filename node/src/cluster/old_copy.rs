@@ -174,7 +174,8 @@ impl OldCopyCheck {
 
     /// Writes the marks of the others to the file, if they have changed.
     pub(crate) async fn save(&self) {
-        let (seen, file) = (self.seen.lock().clone(), self.file.clone());
+        let seen = self.seen.lock().clone();
+        let file = self.file.clone();
         if std::mem::replace(&mut *self.saved.lock(), seen.clone()) == seen {
             return;
         }

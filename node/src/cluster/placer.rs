@@ -33,7 +33,9 @@ const ASK_AGAIN: Duration = Duration::from_secs(15);
 
 /// Checks the groups for as long as it is polled.
 pub(crate) async fn place(groups: Groups, node_list: Arc<NodeList>, peers: Arc<LinkPeers>) {
-    let (heard, refused, full) = (BTreeMap::new(), BTreeMap::new(), (None, BTreeSet::new()));
+    let heard = BTreeMap::new();
+    let refused = BTreeMap::new();
+    let full = (None, BTreeSet::new());
     let mut placer = Placer { groups, node_list, peers, heard, refused, full };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -141,6 +143,7 @@ fn store(node: &Node, lost: &BTreeSet<NodeName>) -> Option<Store> {
         NodeState::Draining => StoreState::Draining,
         NodeState::Removed => StoreState::Removed,
     };
-    let (name, site) = (node.facts.name.to_string(), node.facts.site.to_string());
+    let name = node.facts.name.to_string();
+    let site = node.facts.site.to_string();
     Some(Store { node: name, replica: node.replica?, site, state, has_room: true })
 }

@@ -86,7 +86,8 @@ impl Registrar {
             other => return Err(format!("unexpected response of the directory group: {other:?}")),
         };
         let cluster = cluster(&client).await?;
-        let (name, id) = (node.facts.name.clone(), ClusterId::new(cluster.id));
+        let name = node.facts.name.clone();
+        let id = ClusterId::new(cluster.id);
         let identity = Identity { node: name, cluster: id, replica: Some(incarnation(&node)) };
         let certificate = certificate(&client, &identity, &ask.certificate_request).await?;
         let stores = nodes(&client).await?.into_iter().filter(|other| other.state != NodeState::Removed);

@@ -40,7 +40,8 @@ impl Guide<'_> {
         println!("\n  node      process   smtp  submissions  imaps  pop3s  admin");
         for (node, config) in [GATEWAY].into_iter().chain(STORES).filter_map(|node| self.of(node)) {
             let [smtp, submissions, imaps, pop3s] = columns.map(|name| port(config, name));
-            let (process, admin) = (self.processes.id(*node), config.admin.address.port());
+            let process = self.processes.id(*node);
+            let admin = config.admin.address.port();
             println!("  {:<8} {process:>8} {smtp:>6} {submissions:>12} {imaps:>6} {pop3s:>6} {admin:>6}", node.name);
         }
     }

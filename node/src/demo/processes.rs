@@ -119,7 +119,8 @@ impl Processes {
 
     /// Monitors the processes until a signal arrives, then stops them.
     pub(super) async fn until_stopped(mut self) -> anyhow::Result<()> {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         // Sent when the terminal is closed.
         let mut hangup = signal(SignalKind::hangup())?;
         loop {

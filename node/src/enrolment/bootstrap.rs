@@ -102,7 +102,8 @@ impl enrolment_server::Enrolment for EmptyStore {
         let digest = digest.filter(|digest| secret_id(digest) == request.get_ref().secret_id);
         let digest =
             digest.ok_or_else(|| Status::unavailable("it has no cluster yet, and another enrolment secret"))?;
-        let (address, initial_stores) = (self.address.clone(), self.settings.initial_stores.clone());
+        let address = self.address.clone();
+        let initial_stores = self.settings.initial_stores.clone();
         Ok(Response::new(Introduction::Empty { address, initial_stores }.prove(&digest, request.get_ref())))
     }
 

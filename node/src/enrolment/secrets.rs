@@ -20,7 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn maintain(settings: Enrolment, groups: Groups) {
     let follow = async |admit| {
         // Each value is sent once, so that stores with different limits do not overwrite each other forever.
-        let (mut sent, mut logged) = (None, None);
+        let mut sent = None;
+        let mut logged = None;
         loop {
             let problem = add(&settings, admit, &groups, &mut sent).await.err().map(|error| format!("{error:#}"));
             if problem.is_some() && problem != logged {
@@ -34,7 +35,8 @@ pub(crate) async fn maintain(settings: Enrolment, groups: Groups) {
 }
 
 async fn add(settings: &Enrolment, admit: &Admit, groups: &Groups, sent: &mut Option<[u8; 32]>) -> anyhow::Result<()> {
-    let (digest, scope) = (read_secret(&admit.secret_file)?.digest(), admit.scope());
+    let digest = read_secret(&admit.secret_file)?.digest();
+    let scope = admit.scope();
     if *sent == Some(digest) || groups.levels().of(GroupId::DIRECTORY) < Level::LIFECYCLE {
         return Ok(());
     }

@@ -40,7 +40,8 @@ pub(crate) async fn until_member(config: &Config, startup: &Startup) -> anyhow::
     if config.data_directory.as_deref().map(DataDirectory::read).transpose()?.flatten().is_some() {
         return Ok(());
     }
-    let (node, folder) = (NewNode { config, cluster, settings, startup }, cluster.folder(config)?);
+    let node = NewNode { config, cluster, settings, startup };
+    let folder = cluster.folder(config)?;
     // A store that has found a cluster must no longer claim to be empty: its listener ends before it joins.
     let (stop, stopped) = DrainHandle::new();
     let search = async {

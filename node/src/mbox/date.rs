@@ -124,7 +124,8 @@ impl Parts {
     fn time(&mut self, word: &str) -> Option<bool> {
         let zone = word.find(['+', '-']).unwrap_or(word.len());
         let mut numbers = word[..zone].split(':').map(|part| part.split('.').next().unwrap_or_default().parse::<i8>());
-        let (hour, minute) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let hour = numbers.next()?.ok()?;
+        let minute = numbers.next()?.ok()?;
         let second = numbers.next().unwrap_or(Ok(0)).ok()?;
         // A leap second is not a time here.
         self.time = Some((hour, minute, second.min(59)));

@@ -68,7 +68,8 @@ fn is_gmails(label: &str) -> bool {
 /// Reads the header of a message, which ends with the end of `header` or an empty line.
 pub(crate) fn read(header: &[u8]) -> Status {
     let mut status = Status::default();
-    let (mut received, mut dated) = (None, None);
+    let mut received = None;
+    let mut dated = None;
     for (name, value) in fields(header) {
         let value = value.trim();
         match name.to_ascii_lowercase().as_str() {
@@ -163,8 +164,9 @@ fn decode_words(value: &str) -> String {
             decoded.extend(before.bytes());
         }
         let mut parts = word.splitn(3, '?');
-        let (charset, encoding, text) =
-            (parts.next(), parts.next(), parts.next().and_then(|text| text.split_once("?=")));
+        let charset = parts.next();
+        let encoding = parts.next();
+        let text = parts.next().and_then(|text| text.split_once("?="));
         let (Some(charset), Some(encoding), Some((text, after))) = (charset, encoding, text) else {
             decoded.extend(b"=?");
             rest = word;

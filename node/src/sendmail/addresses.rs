@@ -9,7 +9,8 @@ use std::ops::Range;
 pub(super) fn find(value: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let mut mailbox = Mailbox::default();
-    let (mut quoted, mut comments) = (false, 0_u32);
+    let mut quoted = false;
+    let mut comments = 0_u32;
     let mut characters = value.char_indices();
     while let Some((at, character)) = characters.next() {
         let next = at + character.len_utf8();

@@ -54,7 +54,8 @@ impl Message {
     /// Reads a message to its end; unless dots are ignored, a line with a single dot is its end too.
     pub(super) fn read(mut input: impl BufRead, ignore_dots: bool) -> io::Result<Self> {
         let mut message = Self::default();
-        let (mut in_header, mut line) = (true, Vec::new());
+        let mut in_header = true;
+        let mut line = Vec::new();
         while input.read_until(b'\n', &mut line)? > 0 {
             let text = line.strip_suffix(b"\n").unwrap_or(&line);
             let text = text.strip_suffix(b"\r").unwrap_or(text);

@@ -142,7 +142,8 @@ async fn sync(api: &AdminApi, name: &str, allow_removals: bool) -> anyhow::Resul
 pub(super) async fn full_run(api: &AdminApi, name: &str, allow_removals: bool) -> anyhow::Result<Value> {
     let request = Some(json!({ "allow_removals": allow_removals }));
     let mut source = api.json(Method::POST, &format!("{}/sync", path(name)), request).await?;
-    let (requested, mut last_lease) = (source["runs_requested"].as_u64(), Instant::now());
+    let requested = source["runs_requested"].as_u64();
+    let mut last_lease = Instant::now();
     while source["runs_completed"].as_u64() < requested {
         if source["is_synchronising"] == true {
             last_lease = Instant::now();

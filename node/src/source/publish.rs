@@ -13,7 +13,8 @@ use crate::{
 };
 
 pub(super) async fn run(api: &AdminApi, publish: Publish) -> anyhow::Result<()> {
-    let (name, publication) = (&publish.name, format!("{}/publication", path(&publish.name)));
+    let name = &publish.name;
+    let publication = format!("{}/publication", path(&publish.name));
     let Some(ou) = publish.ou else {
         api.json(Method::DELETE, &publication, None).await?;
         say!("accounts are no longer published in source {name}; their contacts stay there");
@@ -57,7 +58,8 @@ fn quoted(text: &str) -> String {
 }
 
 fn rights(reader: &str, ou: &str) -> [String; 3] {
-    let (ou, grant) = (quoted(ou), |rights: &str| quoted(&format!("{reader}:{rights}")));
+    let ou = quoted(ou);
+    let grant = |rights: &str| quoted(&format!("{reader}:{rights}"));
     [
         "# The service account needs two rights, in PowerShell: to create and delete contacts in the OU, and to change them.".to_owned(),
         format!("dsacls {ou} /G {}", grant("CCDC;contact")),

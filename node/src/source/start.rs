@@ -37,7 +37,9 @@ pub(crate) fn sources(
     let known = KnownSources::new(books.store().clone());
     let ldap = Ldap::with_books(books.clone(), known.clone(), settings);
     if config.is_gateway() {
-        let (known, ldap, draining) = (known.clone(), ldap.clone(), shutdown.draining());
+        let known = known.clone();
+        let ldap = ldap.clone();
+        let draining = shutdown.draining();
         tasks.spawn(async move {
             tokio::select! {
                 () = draining => {}

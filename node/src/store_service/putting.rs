@@ -75,7 +75,8 @@ impl Putting {
     }
 
     async fn receive(&mut self, mut sink: Box<dyn ContentSink>) -> Result<PutAnswer, Status> {
-        let (mut received_bytes, mut changes) = (0, Vec::new());
+        let mut received_bytes = 0;
+        let mut changes = Vec::new();
         loop {
             match self.next().await? {
                 Some(PutStep::Bytes(bytes)) => {

@@ -109,7 +109,8 @@ impl Watching {
     }
 
     fn status(&mut self) -> Option<Event> {
-        let (now, levels) = (self.store.accepting(), self.store.levels());
+        let now = self.store.accepting();
+        let levels = self.store.levels();
         let levels = self.sent_levels.as_ref().is_none_or(|sent| *sent != levels).then_some(levels);
         let is_due = self.sent.as_ref().is_none_or(|(at, sent)| *sent != now || at.elapsed() >= STATUS_INTERVAL);
         (is_due || levels.is_some()).then(|| {

@@ -27,7 +27,8 @@ pub(super) async fn export(api: &AdminApi, account: &str, maildir: &Path) -> any
         books => books?,
     };
     books.retain(|book| book["cards"] != 0 || book["title"] != "");
-    let (folder, new) = (maildir.join(FOLDER), maildir.join(format!("{FOLDER}.new")));
+    let folder = maildir.join(FOLDER);
+    let new = maildir.join(format!("{FOLDER}.new"));
     fs::remove_dir_all(&new).ok();
     if books.is_empty() && !folder.exists() {
         return Ok(());
@@ -52,7 +53,8 @@ fn file_name(number: usize) -> String {
 
 /// Returns the number of cards.
 async fn write_book(api: &AdminApi, path: &str, mut file: fs::File) -> anyhow::Result<usize> {
-    let (mut after, mut count) = (String::new(), 0);
+    let mut after = String::new();
+    let mut count = 0;
     loop {
         let page = api.rows(&format!("{path}?after={}", escape(&after))).await?;
         let Some(last) = page.last() else { return Ok(file.sync_all().map(|()| count)?) };
@@ -66,7 +68,8 @@ async fn write_book(api: &AdminApi, path: &str, mut file: fs::File) -> anyhow::R
 
 /// Adds the books and cards of an export that the account lacks; nothing for another Maildir.
 pub(super) async fn import(api: &AdminApi, account: &str, maildir: &Path) -> anyhow::Result<()> {
-    let (folder, list) = (maildir.join(FOLDER), maildir.join(FOLDER).join(LIST));
+    let folder = maildir.join(FOLDER);
+    let list = maildir.join(FOLDER).join(LIST);
     if !list.exists() {
         return Ok(());
     }

@@ -108,7 +108,8 @@ impl Exporter {
 
     fn report(self) -> anyhow::Result<()> {
         self.bar.finish_and_clear();
-        let (exported, failed) = (self.exported, self.problems.len());
+        let exported = self.exported;
+        let failed = self.problems.len();
         println!("{exported} exported, {} exported before", self.skipped);
         print_some(&self.problems, "!! ");
         anyhow::ensure!(

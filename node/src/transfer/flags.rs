@@ -13,7 +13,8 @@ pub(crate) fn keyword(text: &str) -> Option<String> {
 
 /// The flags to import, without duplicates: system flags that exist here, and as many keywords as a message can have.
 pub(crate) fn accepted<'a>(flags: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-    let (mut system, mut keywords) = (Vec::new(), Vec::new());
+    let mut system = Vec::new();
+    let mut keywords = Vec::new();
     for flag in flags {
         if flag.starts_with('\\') {
             let known = SystemFlags::NAMED.iter().find(|(_, name)| name.eq_ignore_ascii_case(flag));

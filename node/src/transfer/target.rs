@@ -172,7 +172,8 @@ impl Target {
         let Self { account, held, mailboxes, summary, .. } = self;
         let mailbox = message.mailbox.as_str();
         let held = held.entry(mailbox.to_owned()).or_default();
-        let (size_bytes, digest) = (content.len() as u64, Digest::of(content));
+        let size_bytes = content.len() as u64;
+        let digest = Digest::of(content);
         let mut salt = 0;
         loop {
             let mut there = held.take(account, mailbox, size_bytes, digest).await?;

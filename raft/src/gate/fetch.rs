@@ -111,7 +111,8 @@ impl Gate {
     /// from the holders that the request names, if any.
     pub(crate) async fn have_for(self: &Arc<Self>, ask: &BlobRequest) -> bool {
         if ask.holders.is_empty() {
-            let (store, blob) = (self.blobs.clone(), ask.blob);
+            let store = self.blobs.clone();
+            let blob = ask.blob;
             // A blob that cannot be read counts as present: sending it reports the error.
             return spawn_blocking(move || store.contains(blob).unwrap_or(true)).await.unwrap_or(false);
         }
@@ -243,13 +244,15 @@ impl Gate {
         urgency: &mut watch::Receiver<Urgency>,
     ) -> Result<u64, FetchError> {
         let (content, receiver) = mpsc::channel(FRAMES_MAX);
-        let (store, lease) = (self.blobs.clone(), self.lease());
+        let store = self.blobs.clone();
+        let lease = self.lease();
         let mut reader = Frames::new(blob, receiver);
         // The store starts to read when the queue is full, or when the whole blob is here: a small blob then blocks no
         // thread while the network is slow.
         let mut unbegun = Some(move || store.put(blob, &mut reader, size_bytes, lease));
         let mut put = None;
-        let (mut got_bytes, mut to_come) = (0, Part::of(&self.awaited.bytes, size_bytes));
+        let mut got_bytes = 0;
+        let mut to_come = Part::of(&self.awaited.bytes, size_bytes);
         let sent = loop {
             let piece = match incoming.next(FRAME_TIMEOUT).await {
                 Ok(Some(BlobStep::Bytes(bytes))) => {

@@ -59,7 +59,9 @@ impl Holders {
     /// From a list of nodes, the most likely holder first; `own` is this node.
     pub(crate) fn new(own: &str, nodes: Vec<String>, distance: impl Fn(&str) -> Distance) -> Self {
         let begins_far = nodes.first().is_some_and(|node| distance(node) == Distance::Far);
-        let (mut near, mut silent, mut far) = (Vec::new(), Vec::new(), Vec::new());
+        let mut near = Vec::new();
+        let mut silent = Vec::new();
+        let mut far = Vec::new();
         for node in nodes.into_iter().filter(|node| node != own) {
             match distance(&node) {
                 Distance::Near => near.push(node),

@@ -51,7 +51,8 @@ pub(crate) struct GroupLog {
 
 impl GroupLog {
     pub(super) fn new(store: &LogStore, tail: Arc<Tail>) -> Self {
-        let (kv, writer) = (store.kv.clone(), store.writer.clone());
+        let kv = store.kv.clone();
+        let writer = store.writer.clone();
         Self { tail, kv, writer, pins: store.pins.clone(), purged_bytes: store.purged_bytes.clone() }
     }
 
@@ -93,7 +94,9 @@ impl GroupLog {
     fn read_disk(&self, indexes: Range<u64>) -> Result<Vec<Entry>, RaftError> {
         let group = self.group();
         let range = format::entry_range(group, indexes.start, Some(indexes.end));
-        let (mut entries, mut failure, mut next) = (Vec::new(), None, indexes.start);
+        let mut entries = Vec::new();
+        let mut failure = None;
+        let mut next = indexes.start;
         self.kv.visit(&range, Direction::Forward, &mut |_, value| match format::decode_entry(value) {
             Ok(entry) if entry.index() == next => {
                 next += 1;
@@ -205,9 +208,12 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         I::IntoIter: OptionalSend,
     {
         let group = self.group();
-        let (mut batch, mut bytes, mut last) = (WriteBatch::new(), 0, None);
+        let mut batch = WriteBatch::new();
+        let mut bytes = 0;
+        let mut last = None;
         for entry in entries {
-            let (index, row) = (entry.index(), format::encode_entry(&entry));
+            let index = entry.index();
+            let row = format::encode_entry(&entry);
             self.pins.entry_appended(group, &entry);
             self.tail.append(entry, row.len()).map_err(|message| RaftError::Log { group, message })?;
             bytes += row.len();
@@ -236,7 +242,8 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        let (group, ends) = (self.group(), self.tail.ends());
+        let group = self.group();
+        let ends = self.tail.ends();
         if ends.purged >= Some(log_id) {
             return Ok(());
         }

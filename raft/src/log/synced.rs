@@ -43,7 +43,8 @@ impl SyncedWrite {
     /// None if the slot is torn.
     fn decode(slot: &[u8; SLOT_BYTES]) -> Option<Self> {
         let (content, checksum) = slot.split_last_chunk()?;
-        let (number, at) = (content.first_chunk()?, content.last_chunk()?);
+        let number = content.first_chunk()?;
+        let at = content.last_chunk()?;
         let is_whole = crc32fast::hash(content) == u32::from_be_bytes(*checksum);
         is_whole.then(|| Self { number: u64::from_be_bytes(*number), at: UnixMillis::new(u64::from_be_bytes(*at)) })
     }

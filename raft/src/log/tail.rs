@@ -171,7 +171,8 @@ impl Tail {
     pub(super) fn read(&self, start: u64, end: u64) -> Recent {
         let state = self.state.lock();
         let log_end = state.first + state.sizes.len() as u64;
-        let (start, end) = (start.max(state.first), end.min(log_end));
+        let start = start.max(state.first);
+        let end = end.min(log_end);
         let cache_first = log_end - state.cache.len() as u64;
         let split = cache_first.clamp(start, end.max(start));
         let skip = usize::try_from(split - cache_first.min(split)).unwrap_or(usize::MAX);
@@ -184,7 +185,8 @@ impl Tail {
     pub(super) fn end_within(&self, start: u64, end: u64, bytes_max: u64) -> u64 {
         let state = self.state.lock();
         let skip = usize::try_from(start.saturating_sub(state.first)).unwrap_or(usize::MAX);
-        let (mut next, mut bytes) = (start, 0);
+        let mut next = start;
+        let mut bytes = 0;
         for size in state.sizes.iter().skip(skip) {
             bytes += u64::from(*size);
             if next >= end || (next > start && bytes > bytes_max) {

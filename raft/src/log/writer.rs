@@ -206,7 +206,9 @@ fn next_round(shared: &Shared) -> Option<Round> {
 }
 
 fn take_round(queue: &mut Queue) -> Round {
-    let (mut batch, mut bytes, mut then) = (WriteBatch::new(), 0, Vec::new());
+    let mut batch = WriteBatch::new();
+    let mut bytes = 0;
+    let mut then = Vec::new();
     let mut durability = Durability::Buffered;
     while let Some(job) = queue.jobs.pop_front() {
         if !then.is_empty() && bytes + job.bytes > ROUND_BYTES_MAX {

@@ -48,7 +48,8 @@ impl<T: FrameItem> FrameQueue<T> {
             Some(left) => left,
             None => self.queue.recv().await?,
         };
-        let (mut bytes, mut is_urgent) = (first.bytes(), first.is_urgent());
+        let mut bytes = first.bytes();
+        let mut is_urgent = first.is_urgent();
         let mut items = vec![first];
         let until = Instant::now() + self.frame.gather;
         // One sync, or one received frame, wakes several groups: let those that are about to send do so first.

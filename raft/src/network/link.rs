@@ -163,14 +163,19 @@ impl Link {
         };
         let client = self.network.client(&self.node, self.class).inspect_err(unknown)?;
         let (outgoing, queue) = mpsc::channel(OUTGOING_MAX);
-        let (room, sessions) = (Arc::new(Semaphore::new(ROOM_BYTES)), Arc::new(Sessions::new()));
-        let (class, network, node) = (self.class, self.network.clone(), self.node.clone());
+        let room = Arc::new(Semaphore::new(ROOM_BYTES));
+        let sessions = Arc::new(Sessions::new());
+        let class = self.class;
+        let network = self.network.clone();
+        let node = self.node.clone();
         // Only heartbeats decide whether a node is reachable: they continue whatever happens to appends.
         let is_votes = class == PeerClass::Votes;
-        let (clocks, asked) = (network.clocks().clone(), node.clone());
+        let clocks = network.clocks().clone();
+        let asked = node.clone();
         let ask = move || if is_votes { clocks.request_due(&asked) } else { None };
         let packing = Outgoing::new(network.clone(), node.clone());
-        let (support, peer_support) = (packing.support(), packing.support());
+        let support = packing.support();
+        let peer_support = packing.support();
         let frame = FrameLimits { items_max: FRAME_APPENDS_MAX, bytes_max: FRAME_BYTES, gather: gather_time(class) };
         let frames = frames((FrameQueue::new(queue, frame), sessions.clone()), network.node().to_owned(), packing, ask);
         let open_sessions = sessions.clone();

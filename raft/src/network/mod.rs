@@ -135,8 +135,10 @@ struct Shared {
 
 impl Network {
     pub(crate) fn new(node: &str, peers: Arc<dyn Peers>, clocks: Clocks, rate_limit: RateLimit) -> Self {
-        let (node, links, reachability, forwarded) =
-            (node.to_owned(), Mutex::default(), Reachability::default(), ForwardedContent::default());
+        let node = node.to_owned();
+        let links = Mutex::default();
+        let reachability = Reachability::default();
+        let forwarded = ForwardedContent::default();
         Self(Arc::new(Shared { node, peers, links, reachability, clocks, rate_limit, forwarded }))
     }
 
@@ -286,9 +288,14 @@ impl GroupNetwork {
     }
 
     fn peer(&self, target: u64, member: &Member, class: PeerClass) -> Peer {
-        let (network, replica, ends) = (self.network.clone(), self.replica.clone(), self.ends.clone());
-        let (slowest, acks) = (self.slowest.clone(), self.acks.clone());
-        let (own, node, confirmed) = (self.replica_id, member.node.clone(), Confirmed::default());
+        let network = self.network.clone();
+        let replica = self.replica.clone();
+        let ends = self.ends.clone();
+        let slowest = self.slowest.clone();
+        let acks = self.acks.clone();
+        let own = self.replica_id;
+        let node = member.node.clone();
+        let confirmed = Confirmed::default();
         Peer { network, replica, ends, slowest, acks, own, target, node, class, confirmed }
     }
 }
@@ -312,7 +319,8 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
 /// Why a call to another node failed, such as "connection refused": the innermost cause, without the layers of tonic
 /// and h2 around it.
 pub(crate) fn cause(status: &Status) -> String {
-    let (mut text, mut source) = (status.message().to_owned(), std::error::Error::source(status));
+    let mut text = status.message().to_owned();
+    let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         (text, source) = (error.to_string(), error.source());
     }

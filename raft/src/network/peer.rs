@@ -57,7 +57,9 @@ impl Peer {
     }
 
     pub(super) fn unreachable(&self, why: impl std::fmt::Display) -> Unreachable<TypeConfig> {
-        let (group, target, node) = (self.replica.group(), self.target, &self.node);
+        let group = self.replica.group();
+        let target = self.target;
+        let node = &self.node;
         Unreachable::from_string(format!("group {group}, replica {target} on node {node:?}: {why}"))
     }
 
@@ -127,11 +129,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let link = self.network.link(&self.node, self.class);
-        let (ends, target) = (self.ends.clone(), self.target);
+        let ends = self.ends.clone();
+        let target = self.target;
         let known = move |first: &_| ends.answer(target, first);
         let answers = pipeline(&link, self.route(), &self.acks, known, input);
         let replica = format!("group {}, replica {target} on node {}", self.replica.group(), self.node);
-        let (class, confirmed) = (self.class, &mut self.confirmed);
+        let class = self.class;
+        let confirmed = &mut self.confirmed;
         let checked: Answers<'s> = Box::pin(answers.map(move |answer| confirmed.check(class, answer, &replica)));
         Box::pin(async move { Ok(checked) })
     }

@@ -100,7 +100,9 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
 {
     let session = link.session().map_err(Unreachable::from_string)?;
-    let (under_way, since, input) = (VecDeque::new(), Instant::now(), Some(input));
+    let under_way = VecDeque::new();
+    let since = Instant::now();
+    let input = Some(input);
     let vote = first.vote;
     let mut pipeline = Pipeline { session, route, vote, acks, input, under_way, bytes_under_way: 0, since };
     pipeline.ask(first).await.map(|()| pipeline)
@@ -163,7 +165,8 @@ where
     async fn wait(&mut self) -> Event {
         let has_room =
             self.under_way.is_empty() || self.under_way.len() < WINDOW_REQUESTS && self.bytes_under_way < WINDOW_BYTES;
-        let (waits, no_reply) = (!self.under_way.is_empty(), self.session.no_reply(self.since));
+        let waits = !self.under_way.is_empty();
+        let no_reply = self.session.no_reply(self.since);
         let next = async {
             match &mut self.input {
                 Some(input) if has_room => input.next().await,

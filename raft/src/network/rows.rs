@@ -20,7 +20,8 @@ const NAMED: u8 = 1;
 
 /// Splits a row. Its content is appended to `beside`, except for content for which `has` returns a digest.
 pub(crate) fn split_row(row: &Bytes, beside: &mut Vec<Bytes>, has: impl Fn(&[u8]) -> Option<Digest>) -> Bytes {
-    let (mut form, mut from) = (Vec::with_capacity(512), 0);
+    let mut form = Vec::with_capacity(512);
+    let mut from = 0;
     while let Some(found) = frame::find(&row[from..]) {
         let content = row.slice(from + found.start..from + found.end);
         put(&mut form, &row[from..from + found.start]);
@@ -71,7 +72,8 @@ pub(crate) fn join_row(
     kept: impl Fn(&Digest) -> Option<Bytes>,
 ) -> Result<Bytes, UnpackError> {
     let damaged = || UnpackError::Wire(WireError::Field("entries: invalid encoding of a row"));
-    let (mut rest, mut row) = (form, Vec::with_capacity(4096));
+    let mut rest = form;
+    let mut row = Vec::with_capacity(4096);
     loop {
         row.extend_from_slice(take(&mut rest).ok_or_else(damaged)?);
         let Some((what, behind)) = rest.split_first() else { return Ok(row.into()) };

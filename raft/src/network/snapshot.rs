@@ -92,7 +92,8 @@ impl<'p> Sending<'p> {
         match sending.answer(CHUNK_TIMEOUT).await? {
             SnapshotTaken::Taken(SnapshotPosition { chunks, rows, after }) => {
                 if chunks > 0 {
-                    let (group, node) = (peer.replica.group(), &peer.node);
+                    let group = peer.replica.group();
+                    let node = &peer.node;
                     tracing::info!(%group, node, chunks, rows, "interrupted snapshot resumed");
                 }
                 let after = after.map(|after| after.to_vec());

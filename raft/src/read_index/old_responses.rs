@@ -92,7 +92,8 @@ impl Voter {
     ) -> Response<ReplyStream<proto::ReplyFrame>> {
         let ((replies, waiting), received) = (mpsc::unbounded_channel(), self.received.clone());
         tokio::spawn(async move {
-            let (mut last, mut sessions) = (LastAppends::default(), HashSet::new());
+            let mut last = LastAppends::default();
+            let mut sessions = HashSet::new();
             while let Ok(Some(frame)) = frames.message().await {
                 let frame = frame_from_wire(frame, &mut last).unwrap();
                 let clock = frame.clock_asked.map(|asked| Outcome::Clock { asked, wall: now(), right: None });
@@ -233,7 +234,8 @@ fn write(groups: &Groups, number: u8) -> BoxFuture<'static, Result<u64, StoreErr
         0 => AccountCommand::Provision { tenant: TenantId::new(1), domain: DomainId::new(1), quota },
         _ => AccountCommand::Subscribe { name: MailboxName::parse(&format!("m{number}")).unwrap(), subscribed: true },
     };
-    let (request, deadline) = (RequestId::new([number; 16]), now().plus_millis(20_000));
+    let request = RequestId::new([number; 16]);
+    let deadline = now().plus_millis(20_000);
     let request = Execute { group: GROUP, request, deadline, commands: vec![Command::Account(account, command)] };
     let groups = groups.clone();
     Box::pin(async move { Ok(groups.execute(request).await?.1) })

@@ -98,7 +98,8 @@ pub(super) async fn appends(
                 }
             }
             if let Some(inbound) = sessions.get(&append.group).filter(|inbound| inbound.session == append.session) {
-                let (session, group) = (append.session, append.group);
+                let session = append.session;
+                let group = append.group;
                 let has_entries = !append.entries.is_empty();
                 if let Some(append) = inbound.queue.push(append, has_entries) {
                     refuse(&replies, &append, "more appends in flight than the window allows".to_owned()).await;
@@ -327,7 +328,8 @@ impl FrameItem for QueuedReply {
 
 /// Passes a session's appends to openraft, in order, and sends the results.
 async fn run(group: Arc<Group>, from: Arc<str>, waiting: mpsc::Receiver<Append>, session_replies: SessionReplies) {
-    let (admitting, refusing) = (group.clone(), session_replies.clone());
+    let admitting = group.clone();
+    let refusing = session_replies.clone();
     let admitted = ReceiverStream::new(waiting)
         .map(move |append| admit(admitting.clone(), from.clone(), append, refusing.clone()))
         .buffered(ADMITTED_MAX);

@@ -112,7 +112,8 @@ fn send_blob(store: &Arc<BlobStore>, blob: BlobId, frames: &Frames, _permit: Own
     if !send(Frame::SizeBytes(size_bytes)) {
         return;
     }
-    let (mut at, mut checksum) = (0, checksum(blob));
+    let mut at = 0;
+    let mut checksum = checksum(blob);
     while at < size_bytes {
         let end = size_bytes.min(at + BLOB_FRAME_BYTES_MAX as u64);
         match open.read(at..end) {

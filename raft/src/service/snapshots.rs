@@ -79,7 +79,8 @@ async fn begin_at(group: &Arc<Group>, begin: &SnapshotBegin) -> Result<Step, Str
         let after = after.map(|after| after.to_vec().into());
         return Ok(Step::Taken(SnapshotPosition { chunks, rows, after }));
     }
-    let (old, replica) = (partial.take(), group.replica.clone());
+    let old = partial.take();
+    let replica = group.replica.clone();
     let begun = spawn_blocking(move || {
         drop(old);
         Staging::begin(replica)
@@ -114,7 +115,8 @@ async fn install(group: &Arc<Group>, begin: &SnapshotBegin) -> SnapshotTaken {
         Ok(staged) => staged,
         Err(error) => return SnapshotTaken::Refused(error.to_string()),
     };
-    let (vote, meta) = (convert::vote(begin.vote), staged.meta().clone());
+    let vote = convert::vote(begin.vote);
+    let meta = staged.meta().clone();
     if !meta.last_log_id.is_none_or(|id| convert::is_within(id, &vote)) {
         return SnapshotTaken::Refused("snapshot is of a later leader than its sender".to_owned());
     }

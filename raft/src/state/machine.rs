@@ -220,7 +220,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
             Built::Now(taken) => taken.clone(),
         };
-        let (replica, meta) = (self.replica.clone(), taken.meta().clone());
+        let replica = self.replica.clone();
+        let meta = taken.meta().clone();
         blocking(move || replica.flush()).await?;
         let position = Position { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         self.replica.set_flushed(position);

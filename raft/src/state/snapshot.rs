@@ -118,7 +118,9 @@ impl TakenSnapshot {
         if let Some(after) = after {
             range = range.after(&[prefix.as_slice(), after].concat());
         }
-        let (mut rows, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         self.view.visit(&range, Direction::Forward, &mut |key, value| {
             if bytes >= CHUNK_BYTES {
                 more = true;

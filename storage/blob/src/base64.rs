@@ -64,7 +64,8 @@ pub(crate) fn find(text: &[u8]) -> Option<Encoded> {
     if line_length == 0 {
         return None;
     }
-    let (mut at, mut characters) = (start, 0);
+    let mut at = start;
+    let mut characters = 0;
     let end = loop {
         let (length, full) = line(&text[at..], line_length, line_break.bytes());
         characters += length;
@@ -118,7 +119,8 @@ impl<'a> Decoder<'a> {
     /// A decoder for `encoded`, which [`find`] returned for `text`.
     pub(crate) fn new(text: &'a [u8], encoded: &Encoded) -> Self {
         let text = &text[encoded.start..encoded.end];
-        let (characters, decoded) = (Vec::new(), Vec::new());
+        let characters = Vec::new();
+        let decoded = Vec::new();
         Self { text, layout: encoded.layout, at: 0, column: 0, characters, decoded, read: 0 }
     }
 

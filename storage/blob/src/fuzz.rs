@@ -54,7 +54,8 @@ pub fn fuzz_message(data: &[u8]) {
 fn check_part(data: &[u8], part: &Part, depth: usize) -> usize {
     assert!(depth < DEPTH_MAX, "too deep");
     assert!(part.header_offset <= part.body_offset);
-    let (start, end) = (part.body_offset as usize, (part.body_offset + part.body_size_bytes) as usize);
+    let start = part.body_offset as usize;
+    let end = (part.body_offset + part.body_size_bytes) as usize;
     let body = &data[start..end];
     let unfinished = u64::from(body.last().is_some_and(|&byte| byte != b'\n'));
     assert_eq!(part.lines, body.iter().filter(|&&byte| byte == b'\n').count() as u64 + unfinished);

@@ -37,7 +37,8 @@ pub(crate) fn apply(message: &mut Vec<u8>, start: usize, changes: &[HeaderChange
     let at = fields.offset();
     let rest = inserted.values().map(Vec::as_slice).chain(replaced.into_values());
     edits.push((at..at, rest.collect::<Vec<_>>().concat()));
-    let (mut header, mut copied) = (Vec::new(), start);
+    let mut header = Vec::new();
+    let mut copied = start;
     for (range, new) in edits {
         header.extend_from_slice(&message[copied..range.start]);
         header.extend(new);

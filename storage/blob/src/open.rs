@@ -34,7 +34,8 @@ impl OpenBlob {
     /// # Errors
     /// [`BlobError::Range`], [`BlobError::Damaged`]; errors of the disk.
     pub fn read(&mut self, range: Range<u64>) -> Result<Vec<u8>, BlobError> {
-        let (id, header) = (self.pin.id(), self.header);
+        let id = self.pin.id();
+        let header = self.header;
         read_range(&id, &header, range, &mut self.last, |index| self.store.chunk(&id, &header, index))
     }
 }
@@ -47,7 +48,9 @@ pub(crate) fn read_range(
     last: &mut Option<(u32, Vec<u8>)>,
     chunk: impl Fn(u32) -> Result<Vec<u8>, BlobError>,
 ) -> Result<Vec<u8>, BlobError> {
-    let (start, end, size_bytes) = (range.start, range.end, header.size_bytes);
+    let start = range.start;
+    let end = range.end;
+    let size_bytes = header.size_bytes;
     if start > end || end > size_bytes || end - start > CHUNK_SIZE_BYTES {
         return Err(BlobError::Range { id: *id, start, end, size_bytes });
     }

@@ -147,7 +147,8 @@ fn named_blobs(recipe: &Recipe) -> impl Iterator<Item = BlobRef> {
 
 fn stretches(recipe: &Recipe, prefix_size_bytes: u64) -> Vec<Stretch> {
     let mut stretches = vec![Stretch { start: 0, source: Source::Here(0) }];
-    let (mut start, mut inline) = (prefix_size_bytes, 0);
+    let mut start = prefix_size_bytes;
+    let mut inline = 0;
     for segment in &recipe.segments {
         let source = match segment {
             Segment::Inline { size_bytes } => {

@@ -99,7 +99,8 @@ impl Recipe {
     /// [`BlobError::Sealed`] if the recipe is inconsistent.
     fn check(&self) -> Result<(), BlobError> {
         let inconsistent = |what: &str| Err(BlobError::Sealed(format!("the recipe is inconsistent: {what}")));
-        let (mut inline, mut all) = (0_u64, 0_u64);
+        let mut inline = 0_u64;
+        let mut all = 0_u64;
         for segment in &self.segments {
             match segment {
                 Segment::Base64 { layout, .. } if !(1..=PART_SIZE_BYTES_MAX).contains(&layout.line_length) => {

@@ -58,7 +58,9 @@ pub fn delivery_rows(message: &NewMessage) -> u64 {
 /// [`EngineError`].
 pub fn admit(view: &dyn Read, space: Space, request: &Execute) -> Result<Admission, EngineError> {
     let view = ReadView::new(view, space);
-    let (mut own, mut others, mut copied) = (0_u64, 0_u64, Copied::Few);
+    let mut own = 0_u64;
+    let mut others = 0_u64;
+    let mut copied = Copied::Few;
     for command in &request.commands {
         match command.properties().cost {
             CostKind::Account(account, command) if space.group != GroupId::DIRECTORY => {

@@ -60,7 +60,8 @@ struct StorePath(Arc<Path>);
 
 impl StorePath {
     fn error(&self, error: &rocksdb::Error) -> KvError {
-        let (path, message) = (self.0.display().to_string(), error.to_string());
+        let path = self.0.display().to_string();
+        let message = error.to_string();
         match error.kind() {
             ErrorKind::Corruption => KvError::Damaged { path, message },
             _ => KvError::Io { path, message },

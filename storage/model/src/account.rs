@@ -53,7 +53,9 @@ impl UidSet {
     #[must_use]
     pub fn pieces(&self, uids_max: u64) -> Vec<Self> {
         let uids_max = u32::try_from(uids_max.max(1)).unwrap_or(u32::MAX);
-        let (mut pieces, mut piece, mut room) = (Vec::new(), Vec::new(), uids_max);
+        let mut pieces = Vec::new();
+        let mut piece = Vec::new();
+        let mut room = uids_max;
         for &(mut first, last) in &self.0 {
             loop {
                 let end = last.min(Uid::new(first.get().saturating_add(room - 1)));

@@ -48,7 +48,8 @@ impl DateTime {
     #[must_use]
     pub fn unix_seconds(&self) -> i64 {
         // Days since 1 March of the year 0: the leap day is the last one of a year.
-        let (month, year) = (i64::from(self.month), i64::from(self.year));
+        let month = i64::from(self.month);
+        let year = i64::from(self.year);
         let (month, year) = if month > 2 { (month - 3, year) } else { (month + 9, year - 1) };
         let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
         let days = year * 365 + leap_days + (month * 153 + 2) / 5 + i64::from(self.day) - 1;
@@ -144,7 +145,8 @@ impl<'a> Parts<'a> {
         {
             let second = tokens.number_after(b":").map_or(0, value);
             let _fraction = tokens.number_after(b".,");
-            let (hour, minute) = (value(number), value(minute));
+            let hour = value(number);
+            let minute = value(minute);
             let is_valid = hour < 24 && minute < 60 && second <= 60;
             self.second_of_day = Some(if is_valid { hour * 3600 + minute * 60 + second } else { 0 });
         } else if self.numbers.len() < 3 {

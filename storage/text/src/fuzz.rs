@@ -71,7 +71,8 @@ pub fn fuzz_part(data: &[u8]) {
 }
 
 fn read(part: &PartType<'_>, body: &[u8], size: usize) -> String {
-    let (mut reader, mut text) = (PartText::new(part), String::new());
+    let mut reader = PartText::new(part);
+    let mut text = String::new();
     body.chunks(size).for_each(|piece| reader.push(piece, &mut text));
     reader.finish(&mut text);
     text

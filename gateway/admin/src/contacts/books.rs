@@ -96,8 +96,9 @@ pub(crate) async fn list_cards(
     QueryParams(Page { after }): QueryParams<Page>,
 ) -> Result<Json<Vec<CardView>>, ApiError> {
     let owner = BookOwner::of(&accounts::find(&api, &address).await?);
-    let (copy, after, mut size_bytes) =
-        (api.books.open(owner, &book, Freshness::Now).await?, after.unwrap_or_default(), 0);
+    let copy = api.books.open(owner, &book, Freshness::Now).await?;
+    let after = after.unwrap_or_default();
+    let mut size_bytes = 0;
     let mut page = Vec::new();
     for (_, entry) in copy.candidates(None, &after) {
         page.push(entry.clone());
@@ -125,7 +126,9 @@ pub(crate) async fn add_cards(
 ) -> Result<Json<Stored>, ApiError> {
     let owner = BookOwner::of(&accounts::find(&api, &address).await?);
     api.books.change(owner, &book, BookCommand::Put { is_new: false, title, description }).await?;
-    let (mut stored, mut names, mut commands) = (Stored::default(), Vec::new(), Vec::new());
+    let mut stored = Stored::default();
+    let mut names = Vec::new();
+    let mut commands = Vec::new();
     for text in &cards {
         let card = match VCard::parse(text) {
             Ok(card) if card.version().is_some() && text.len() <= CARD_BYTES_MAX => card,

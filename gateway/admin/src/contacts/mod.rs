@@ -60,7 +60,8 @@ pub(crate) struct ContactView {
 
 impl ContactView {
     fn of(entry: &Entry) -> Self {
-        let (contact, id) = (entry.contact(), entry.card.uid.clone());
+        let contact = entry.contact();
+        let id = entry.card.uid.clone();
         let origin = id.split_once('_').or(id.split_once('-')).map_or("", |(origin, _)| origin).replacen('-', " ", 1);
         let [name, address, phone] =
             [Field::Name, Field::Email, Field::Phone].map(|field| contact.get(field).to_owned());
@@ -166,7 +167,9 @@ pub(crate) async fn add(
     {
         return Err(DirectoryRefusal::ForeignDomain(name.clone()).into());
     }
-    let (mut stored, mut names, mut commands) = (Stored::default(), Vec::new(), Vec::new());
+    let mut stored = Stored::default();
+    let mut names = Vec::new();
+    let mut commands = Vec::new();
     for text in &new.cards {
         match VCard::parse(text).map_err(|error| error.to_string()).and_then(|card| external(card, domain.as_ref())) {
             Ok((name, card)) => drop((names.push(name), commands.push(card.put()))),
@@ -186,8 +189,8 @@ pub(crate) async fn remove(
     State(api): State<Api>,
     PathParams(contact): PathParams<String>,
 ) -> Result<StatusCode, ApiError> {
-    let (copy, folded) =
-        (api.books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?, fold(contact.trim()));
+    let copy = api.books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
+    let folded = fold(contact.trim());
     let named = copy.candidates(None, "").filter(|(index, entry)| {
         entry.name.starts_with(EXTERNAL)
             && (entry.card.uid == folded || index.values(Field::Email).next() == Some(&folded))

@@ -84,7 +84,8 @@ pub(crate) async fn create(
     PathParams(name): PathParams<String>,
     input::Json(settings): input::Json<SourceSettings>,
 ) -> Result<(StatusCode, Json<SourceView>), ApiError> {
-    let (name, levels) = (parse_name(&name)?, api.client.store().levels());
+    let name = parse_name(&name)?;
+    let levels = api.client.store().levels();
     // Mail for Exchange is queued in the shards, so they need the level too.
     if levels.groups().iter().min().is_none_or(|lowest| *lowest < Level::SOURCES) {
         return Err(StoreError::NeedsUpgrade { nodes: levels.outdated().to_vec() }.into());

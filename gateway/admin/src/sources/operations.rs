@@ -62,7 +62,8 @@ pub(crate) async fn test(
     PathParams(name): PathParams<String>,
     input::Json(TestRequest { user, password }): input::Json<TestRequest>,
 ) -> Result<Json<Vec<StepView>>, ApiError> {
-    let (source, password) = (find(&api, &name).await?, password.as_deref().map(str::as_bytes));
+    let source = find(&api, &name).await?;
+    let password = password.as_deref().map(str::as_bytes);
     let steps = access(&api)?.client.test(&source, user.as_deref().map(str::trim), password).await;
     Ok(Json(steps.into_iter().map(StepView::from).collect()))
 }

@@ -29,7 +29,8 @@ pub(crate) async fn all(client: &StoreClient) -> Vec<String> {
 }
 
 pub(super) fn of(name: &SourceName, state: &SourceState, now: UnixMillis) -> Vec<String> {
-    let (mut outages, mut loops) = (Vec::new(), Vec::new());
+    let mut outages = Vec::new();
+    let mut loops = Vec::new();
     for (subject, problem) in state.problems.iter().filter(|(_, problem)| now < problem.until) {
         match subject {
             ProblemSubject::Outage(gateway) => outages.push((gateway.as_str(), problem)),

@@ -40,7 +40,8 @@ pub(crate) struct PublicationView {
 }
 
 async fn active_directory(api: &Api, name: &str, unit: &Unit) -> Result<(Source, String), ApiError> {
-    let (source, ou) = (find(api, name).await?, unit.ou.trim());
+    let source = find(api, name).await?;
+    let ou = unit.ou.trim();
     if source.kind != SourceKind::ActiveDirectory {
         return Err(ApiError::unprocessable("contacts are published only in Active Directory"));
     }

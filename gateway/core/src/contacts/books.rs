@@ -73,7 +73,8 @@ pub enum BookError {
 /// The tag of a card with this text and domain.
 #[must_use]
 pub fn tag_of(text: &str, domain: Option<&DomainName>) -> CardTag {
-    let (mut hasher, mut tag) = (blake3::Hasher::new(), [0; 16]);
+    let mut hasher = blake3::Hasher::new();
+    let mut tag = [0; 16];
     hasher.update(domain.map_or("", DomainName::as_str).as_bytes()).update(b"\0").update(text.as_bytes());
     hasher.finalize_xof().fill(&mut tag);
     CardTag(tag)
@@ -262,7 +263,8 @@ impl AddressBooks {
         let ((group, owner), mut rest) = (owner.place(), commands.into_iter().peekable());
         let mut replies = Vec::new();
         while rest.peek().is_some() {
-            let (mut batch, mut size_bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut size_bytes = 0;
             while let Some(command) = rest.next_if(|_| batch.len() < BATCH_COMMANDS && size_bytes < BATCH_BYTES) {
                 size_bytes += record::encode(&command).len();
                 batch.push(Command::Contacts(owner, book.to_owned(), command));

@@ -59,7 +59,8 @@ async fn collect(books: &AddressBooks, account: &Account, recipients: &[Address]
     }
     let mut commands = Vec::new();
     for (folded, address) in new {
-        let (name, mut contact) = (card_name("collected-", &folded), Contact::default());
+        let name = card_name("collected-", &folded);
+        let mut contact = Contact::default();
         contact.add(Field::Email, &address.to_string());
         let uid = name.trim_end_matches(".vcf");
         let card = books.prepare(owner, uid, &contact.named().to_vcard(uid)).await?;

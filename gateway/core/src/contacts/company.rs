@@ -38,7 +38,8 @@ impl CompanyCard {
     /// The command that stores it.
     #[must_use]
     pub fn put(self) -> BookCommand {
-        let (name, tag) = (self.name(), tag_of(&self.text, self.domain.as_ref()));
+        let name = self.name();
+        let tag = tag_of(&self.text, self.domain.as_ref());
         let card = Card { uid: self.uid, tag, text: self.text, photo: None, domain: self.domain };
         BookCommand::PutCard(name, Box::new(card), Condition::None)
     }
@@ -61,7 +62,8 @@ impl AddressBooks {
         wanted: Vec<CompanyCard>,
     ) -> Result<Vec<BookCommand>, BookError> {
         let mut wanted: BTreeMap<_, _> = wanted.into_iter().map(|card| (card.name(), card)).collect();
-        let (copy, mut commands) = (self.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?, Vec::new());
+        let copy = self.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
+        let mut commands = Vec::new();
         for entry in copy.entries().filter(|entry| is_owned(&entry.name)) {
             match wanted.remove(&entry.name) {
                 Some(card) if card.text == entry.card.text && card.domain == entry.card.domain => {}

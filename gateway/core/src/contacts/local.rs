@@ -47,7 +47,8 @@ struct Progress {
 /// # Errors
 /// [`StoreError`].
 pub async fn entries(store: &StoreClient) -> Result<Vec<LocalEntry>, StoreError> {
-    let (mut entries, mut after) = (Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut after = None;
     loop {
         match store.query_source(SourceQuery::Local(after), Freshness::Now).await? {
             SourceAnswer::Local(page, next) => {
@@ -90,11 +91,13 @@ fn list_card_name(list: &Address) -> String {
 
 /// Runs after each change of the directory while `is_leader` holds; never returns.
 pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
-    let (changes, mut done) = (books.store.store().watch(Topic::Directory), None);
+    let changes = books.store.store().watch(Topic::Directory);
+    let mut done = None;
     let mut progress = None;
     loop {
         sleep(PAUSE).await;
-        let (seen, began) = (Some(*changes.borrow()), Instant::now());
+        let seen = Some(*changes.borrow());
+        let began = Instant::now();
         if !is_leader() || books.check_level(BookOwner::Company).is_err() {
             done = None;
             progress = None;

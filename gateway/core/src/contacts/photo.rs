@@ -51,7 +51,8 @@ impl AddressBooks {
         let (BookOwner::Account(place, _), Some(photo)) = (owner, &card.photo) else { return Ok(card.text.clone()) };
         let content = self.store.store().open(place.group, place.account, photo.content).await?;
         let (before, after) = card.text.split_at_checked(photo.offset as usize).unwrap_or_default();
-        let (mut text, mut at) = (before.as_bytes().to_vec(), HEADER.len() as u64);
+        let mut text = before.as_bytes().to_vec();
+        let mut at = HEADER.len() as u64;
         while at < content.size_bytes()
             && let piece = content.read(at..content.size_bytes()).await?
             && !piece.is_empty()

@@ -237,7 +237,8 @@ impl Listener {
     }
 
     fn refuse(&self, tcp: TcpStream, why: Refusal) {
-        let (settings, protocol) = (&self.connection_setup.settings, &self.connection_setup.protocol);
+        let settings = &self.connection_setup.settings;
+        let protocol = &self.connection_setup.protocol;
         metric::connection_refused(protocol.name(), &settings.name, why.name());
         // With implicit TLS, the client could not parse a plaintext line.
         let line = if settings.implicit_tls { "" } else { protocol.refusal(why) };

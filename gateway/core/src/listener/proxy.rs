@@ -112,7 +112,10 @@ where
     A: FromStr + Into<IpAddr>,
 {
     let mut next = || fields.next().ok_or(ProxyError::Version1("too few fields"));
-    let (peer, local, peer_port, local_port) = (next()?, next()?, next()?, next()?);
+    let peer = next()?;
+    let local = next()?;
+    let peer_port = next()?;
+    let local_port = next()?;
     let address = |text: &str| text.parse::<A>().map(Into::into).map_err(|_| ProxyError::Version1("bad address"));
     let port = |text: &str| {
         let plain = text.bytes().all(|b| b.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
@@ -126,7 +129,8 @@ where
 }
 
 fn parse_version2(bytes: &[u8]) -> Result<Option<Header>, ProxyError> {
-    let (version_command, family) = (bytes[12], bytes[13]);
+    let version_command = bytes[12];
+    let family = bytes[13];
     let body_bytes = usize::from(u16::from_be_bytes([bytes[14], bytes[15]]));
     if version_command >> 4 != 2 {
         return Err(ProxyError::Version2("unknown version"));
@@ -221,7 +225,8 @@ pub fn write_version1(peer: SocketAddr, local: SocketAddr) -> Option<String> {
         (SocketAddr::V6(_), SocketAddr::V6(_)) => "TCP6",
         _ => return None,
     };
-    let (from, to) = (peer.ip(), local.ip());
+    let from = peer.ip();
+    let to = local.ip();
     Some(format!("PROXY {family} {from} {to} {} {}\r\n", peer.port(), local.port()))
 }
 

@@ -181,7 +181,8 @@ impl AccessWatch {
 
     /// Asks all sources again and again, each at its own pace, so that a hung one delays no other; never returns.
     pub(super) async fn run(&self) {
-        let (mut updates, mut rounds) = (self.sources.known.updates(), FuturesUnordered::new());
+        let mut updates = self.sources.known.updates();
+        let mut rounds = FuturesUnordered::new();
         let mut running = HashSet::new();
         loop {
             let known = self.sources.known.last();
@@ -206,7 +207,8 @@ impl AccessWatch {
     /// Asks a source about all its users that are in use. Returns the time of its next round.
     async fn round(&self, source: &Source) -> Instant {
         let users = self.users.lock().in_use(&source.name);
-        let (mut withdrawn, mut next) = (Vec::new(), Instant::now() + ROUND_PERIOD);
+        let mut withdrawn = Vec::new();
+        let mut next = Instant::now() + ROUND_PERIOD;
         for some in users.chunks(USERS_PER_REQUEST) {
             let entries: Vec<_> = some.iter().map(|(_, entry)| entry.clone()).collect();
             let requested = Instant::now();

@@ -110,8 +110,10 @@ impl Authenticator {
         settings: LoginSettings,
         sources: Option<Sources>,
     ) -> Result<Arc<Self>, LoginError> {
-        let (credential_cache, logins) = (Arc::<CredentialCache>::default(), Arc::<OpenSessions>::default());
-        let (directory, mut watcher) = (client.store().watch(Topic::Directory), JoinSet::new());
+        let credential_cache = Arc::<CredentialCache>::default();
+        let logins = Arc::<OpenSessions>::default();
+        let directory = client.store().watch(Topic::Directory);
+        let mut watcher = JoinSet::new();
         watcher.spawn(sessions::watch(
             client.clone(),
             directory.clone(),
@@ -321,7 +323,8 @@ impl Authenticator {
             self.hasher.matches_password(client, tag, None, typed).await?;
             return Ok(None);
         };
-        let (id, version) = (credentials.account.id, credentials.account.credential_version);
+        let id = credentials.account.id;
+        let version = credentials.account.credential_version;
         let (proof, phc, text) = candidate(credentials, typed);
         let parts: [&[u8]; 3] = [&id.get().to_be_bytes(), &version.to_be_bytes(), typed.as_bytes()];
         // App passwords have their own tags: if policy forbids them now, this tag is not looked up.

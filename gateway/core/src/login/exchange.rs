@@ -127,7 +127,8 @@ impl Exchange {
     }
 
     async fn scram_answer(&mut self, first: ClientFirst, offer: Offer<'_>) -> Result<SaslStep, LoginError> {
-        let (user, authzid) = (first.user.clone(), first.authzid.clone());
+        let user = first.user.clone();
+        let authzid = first.authzid.clone();
         let name = LoginName::parse(&user);
         // Waits for the delay after earlier failures. The result of this attempt is recorded with its proof.
         let attempt = self.authenticator.begin(name.as_ref(), &user, self.context.peer).await?;

@@ -60,8 +60,10 @@ pub(super) struct SourceLogins {
 
 impl SourceLogins {
     pub(super) fn new(sources: Sources, access: AccessWatch) -> Self {
-        let (gateway, turns) = (WorkerId(*request_id().bytes()), KeyedSemaphore::new(1));
-        let (wrong, reported) = (Cache::new(WRONG_PASSWORDS_MAX), Cache::new(WRONG_PASSWORDS_MAX));
+        let gateway = WorkerId(*request_id().bytes());
+        let turns = KeyedSemaphore::new(1);
+        let wrong = Cache::new(WRONG_PASSWORDS_MAX);
+        let reported = Cache::new(WRONG_PASSWORDS_MAX);
         Self { sources, access, gateway, turns, wrong, reported }
     }
 }
@@ -111,7 +113,8 @@ impl LinkedLogin<'_> {
         if self.password.is_empty() || self.password.len() > PASSWORD_BYTES_MAX || self.password.contains(&0) {
             return Err(LoginError::Refused);
         }
-        let (cache, account) = (self.authenticator.credential_cache(), self.account);
+        let cache = self.authenticator.credential_cache();
+        let account = self.account;
         let tag = self.tag(b"source password", account.credential_version);
         let is_remembered = || cache.contains(account.id, account.credential_version, &tag, Instant::now());
         let mut turn = if is_remembered() { None } else { self.await_turn().await? };
@@ -292,7 +295,8 @@ impl LinkedLogin<'_> {
     }
 
     async fn matches_valid_verifier(&self) -> Result<bool, LoginError> {
-        let (matches, lifetime_millis) = (self.matches_verifier().await?, self.verifier_lifetime_millis().await?);
+        let matches = self.matches_verifier().await?;
+        let lifetime_millis = self.verifier_lifetime_millis().await?;
         let is_valid = |cached: &CachedVerifier| clock::now().millis_since(cached.stored) < lifetime_millis;
         Ok(matches && self.cached().is_some_and(is_valid))
     }
@@ -306,7 +310,8 @@ impl LinkedLogin<'_> {
 
     /// A failure leaves the verifier as it is, and the next login at the source tries again.
     async fn cache_verifier(&self, entry: &LoginEntry, matches: bool) {
-        let (cached, now) = (self.cached(), clock::now());
+        let cached = self.cached();
+        let now = clock::now();
         if access::is_withdrawal_stored(self.link) {
             self.store_verifier(None).await;
         }
@@ -331,7 +336,8 @@ impl LinkedLogin<'_> {
     }
 
     async fn store_verifier(&self, cached: Option<CachedVerifier>) {
-        let (account, credential_version) = (self.account.id, self.account.credential_version);
+        let account = self.account.id;
+        let credential_version = self.account.credential_version;
         if let Err(error) = self.write(SourceCommand::CacheVerifier { account, credential_version, cached }).await {
             tracing::debug!(%error, account = %self.account.address, "cached verifier not stored");
         }

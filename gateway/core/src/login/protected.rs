@@ -82,7 +82,8 @@ impl Authenticator {
         app_password: Option<AppPasswordId>,
     ) -> Result<Option<UnixMillis>, LoginError> {
         let Some((protection, service)) = &self.protection else { return Ok(None) };
-        let (restrictions, now) = (in_time(self.client().restrictions(account)).await?, clock::now());
+        let restrictions = in_time(self.client().restrictions(account)).await?;
+        let now = clock::now();
         let rule = app_password.map(|id| restrictions.app_password(id)).unwrap_or_default();
         let reason = match app_password {
             None if self.requires_app_password(account).await => {

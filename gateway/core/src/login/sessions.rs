@@ -119,7 +119,8 @@ impl OpenSessions {
         if let Some(login) = same.and_then(|entry| entry.login.upgrade()) {
             return login;
         }
-        let (ended, sessions) = (watch::Sender::new(false), AtomicUsize::new(0));
+        let ended = watch::Sender::new(false);
+        let sessions = AtomicUsize::new(0);
         let login = Arc::new(OpenLogin { state, ended, registry: self.clone(), sessions });
         let progress = *self.progress.lock();
         entries.push(Registered { state, first_sweep: progress.next, login: Arc::downgrade(&login) });

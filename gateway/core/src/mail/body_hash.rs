@@ -27,7 +27,8 @@ impl BodyHash {
     /// The simple form: lines are not changed.
     #[must_use]
     pub fn simple() -> Self {
-        let (hash, gathered) = (Context::new(&SHA256), Vec::with_capacity(GATHERED_BYTES));
+        let hash = Context::new(&SHA256);
+        let gathered = Vec::with_capacity(GATHERED_BYTES);
         Self { hash, is_relaxed: false, gathered, space: false, is_after_cr: false, line_ends: 0, any: false }
     }
 

@@ -75,8 +75,8 @@ impl Notice {
     }
 
     async fn outbound(&self, client: &StoreClient, target: &ForwardingTarget) -> Result<Outbound, StoreError> {
-        let (to, route) =
-            (&target.address, client.exchange_routes(std::slice::from_ref(target)).await?.pop().flatten());
+        let to = &target.address;
+        let route = client.exchange_routes(std::slice::from_ref(target)).await?.pop().flatten();
         let message = self.put(client, target.tenant, to).await?;
         let mut outbound = report(message, to, &format!("{} {to}", self.id));
         outbound.recipients[0].destination = destination_of(to, route.as_deref());

@@ -69,8 +69,11 @@ fn notice(account: &Account, due: &Unannounced) -> Notice {
     let line = |text: &str| visible(text).chars().take(200).collect::<String>();
     for message in &due.messages {
         let reasons: Vec<_> = message.record.decisions.iter().map(|decision| decision.result.as_str()).collect();
-        let (author, subject, reason) = (line(&message.author), line(&message.subject), line(&reasons.join(", ")));
-        let (date, id) = (date_time(message.record.at), message.id);
+        let author = line(&message.author);
+        let subject = line(&message.subject);
+        let reason = line(&reasons.join(", "));
+        let date = date_time(message.record.at);
+        let id = message.id;
         let _ = write!(
             text,
             "\nSender:  {author}\nSubject: {subject}\nDate:    {date}\nReason:  {reason}\nId:      {id:016x}\n"

@@ -161,7 +161,10 @@ impl Srs {
     fn restore_first(&self, rest: &str, now: UnixMillis) -> Result<Address, SrsError> {
         let mut fields = rest[1..].splitn(4, '=');
         let mut next = || fields.next().ok_or(SrsError::Form);
-        let (hash, made, domain, local) = (next()?, next()?, next()?, next()?);
+        let hash = next()?;
+        let made = next()?;
+        let domain = next()?;
+        let local = next()?;
         self.check(hash, "0", &format!("{made}={domain}={local}"))?;
         let made = number(made).ok_or(SrsError::Form)?;
         // Another gateway's clock may be a day ahead at midnight.
@@ -174,7 +177,8 @@ impl Srs {
     }
 
     fn check(&self, hash: &str, form: &str, signed: &str) -> Result<(), SrsError> {
-        let (ours, theirs) = (self.hash(form, signed), hash.to_ascii_uppercase());
+        let ours = self.hash(form, signed);
+        let theirs = hash.to_ascii_uppercase();
         let differs = ours.bytes().zip(theirs.bytes()).fold(0, |differs, (one, other)| differs | (one ^ other));
         if ours.len() == theirs.len() && differs == 0 { Ok(()) } else { Err(SrsError::Forged) }
     }

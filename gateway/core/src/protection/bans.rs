@@ -98,7 +98,8 @@ impl Protection {
     /// Whether connections from an address are refused.
     #[must_use]
     pub fn is_banned(&self, address: IpAddr) -> bool {
-        let (state, now) = (self.state.lock(), clock::now());
+        let state = self.state.lock();
+        let now = clock::now();
         state.bans.covers(address, now) && !self.is_never_banned(&state, address, now)
     }
 
@@ -115,7 +116,8 @@ impl Protection {
     pub fn hidden_clients(&self) -> Option<String> {
         let all = self.state.lock().counters.login_addresses(clock::now());
         let most = all.chunk_by(Network::eq).max_by_key(|same| same.len())?;
-        let (network, accounts) = (most[0], most.len());
+        let network = most[0];
+        let accounts = most.len();
         let is_known = network.address().is_loopback() || self.settings.last().is_allowed(network.address());
         (accounts >= BALANCER_ACCOUNTS_MIN && accounts * 10 >= all.len() * 9 && !is_known).then(|| {
             format!(

@@ -96,7 +96,8 @@ impl Counters {
 
     pub(super) fn reserve(&mut self, counter: &Counter, (limit, gateways): (u64, u64), now: UnixMillis) -> Room {
         let amount = |amounts: &BTreeMap<Counter, u32>| amounts.get(counter).copied().map_or(0, u64::from);
-        let (sum, reserved) = (self.sum(counter, now), amount(&self.reserved));
+        let sum = self.sum(counter, now);
+        let reserved = amount(&self.reserved);
         if sum >= limit {
             return Room::LimitReached;
         }

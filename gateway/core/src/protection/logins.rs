@@ -45,7 +45,8 @@ pub(crate) struct LoginGuard {
 impl Protection {
     pub(crate) async fn familiarity(&self, name: &str, peer: IpAddr) -> Familiarity {
         let pair = Counter::KnownPair(self.settings().await.tag(&[name]), Network::around(peer, ADDRESS));
-        let (state, now) = (self.state.lock(), clock::now());
+        let state = self.state.lock();
+        let now = clock::now();
         match state.counters.sum(&pair, now) {
             0 if state.is_shared(peer, now) => Familiarity::Shared,
             0 => Familiarity::New,
@@ -61,7 +62,8 @@ impl Protection {
         peer: IpAddr,
     ) -> Option<LoginGuard> {
         let settings = self.settings.last();
-        let (tag, address) = (settings.tag(&[name]), Network::around(peer, ADDRESS));
+        let tag = settings.tag(&[name]);
+        let address = Network::around(peer, ADDRESS);
         let of_name = || settings.scopes_of_domain(name.rsplit('@').next().unwrap_or_default());
         let scopes = account.map_or_else(of_name, |account| Scopes::of(account.id, account.domain));
         let limit = settings.number(&ACCOUNT_FAILURES_PER_DAY, scopes);
@@ -97,7 +99,8 @@ impl Protection {
     }
 
     fn ban_at_limit(&self, counter: &Counter, limit: u64) {
-        let (mut state, now) = (self.state.lock(), clock::now());
+        let mut state = self.state.lock();
+        let now = clock::now();
         if let Counter::FailuresFrom(network) = counter
             && state.counters.sum(counter, now) >= limit
         {
@@ -116,7 +119,8 @@ impl LoginGuard {
     }
 
     pub(crate) fn succeeded(self, account: &Account) {
-        let (mut state, now) = (self.protection.state.lock(), clock::now());
+        let mut state = self.protection.state.lock();
+        let now = clock::now();
         state.counters.mark(self.pair, now);
         if self.peer.is_loopback() {
             return;

@@ -82,7 +82,8 @@ impl Protection {
     /// The protection of the gateway with this host name. It shares nothing unless [`Self::run`] runs.
     #[must_use]
     pub fn new(client: StoreClient, hostname: DomainName) -> Arc<Self> {
-        let (settings, recorder) = (SettingsCache::new(client.clone()), Recorder::default());
+        let settings = SettingsCache::new(client.clone());
+        let recorder = Recorder::default();
         Arc::new(Self { client, hostname, settings, state: Mutex::default(), recorder })
     }
 
@@ -107,7 +108,8 @@ impl Protection {
 
     /// Counts an activity that may be a sign of a compromised account.
     pub fn note(&self, account: AccountId, domain: Option<DomainId>, activity: Activity) {
-        let (mut state, now) = (self.state.lock(), clock::now());
+        let mut state = self.state.lock();
+        let now = clock::now();
         state.counters.add(Counter::Sent(account, activity), now);
         if activity == Activity::ExternalRecipients {
             state.counters.add(Counter::UsualRecipients(account), now);
@@ -118,7 +120,8 @@ impl Protection {
     /// When mail with these properties was first seen by any gateway; now if it is new.
     #[must_use]
     pub fn first_seen(&self, properties: &[&str]) -> UnixMillis {
-        let (counter, now) = (Counter::Greylisted(self.settings.last().tag(properties)), clock::now());
+        let counter = Counter::Greylisted(self.settings.last().tag(properties));
+        let now = clock::now();
         let counters = &mut self.state.lock().counters;
         counters.mark(counter.clone(), now);
         counters.window(&counter).map_or(UnixMillis::default(), |window| window.first)

@@ -38,7 +38,8 @@ impl Protection {
         while !self.client.supports_protection() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let (mut position, mut ticks) = (Position::default(), interval(INTERVAL));
+        let mut position = Position::default();
+        let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for round in (0..UPKEEP_EVERY).cycle() {
             ticks.tick().await;
@@ -83,7 +84,8 @@ impl Protection {
 
     fn next_batch(&self) -> Option<Batch> {
         let mut state = self.state.lock();
-        let (counts, bans) = (state.counters.take_unsent(), state.bans.take_unsent());
+        let counts = state.counters.take_unsent();
+        let bans = state.bans.take_unsent();
         let used = Vec::from_iter(std::mem::take(&mut state.used));
         (counts.len() + bans.len() + used.len() > 0).then(|| Batch { id: *request_id().bytes(), counts, bans, used })
     }
@@ -110,7 +112,8 @@ impl Protection {
 
     /// Removes what has ended, and finds the addresses of the nodes if there are bans.
     async fn upkeep(&self) {
-        let (settings, now) = (self.settings.last(), clock::now());
+        let settings = self.settings.last();
+        let now = clock::now();
         let has_bans = {
             let mut state = self.state.lock();
             state.counters.prune(now);

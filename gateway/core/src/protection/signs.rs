@@ -114,8 +114,10 @@ impl Examined<'_> {
 
     /// The external recipients of the hour, or 0 if that is usual for the account.
     fn unusual_recipients(&self) -> u64 {
-        let (counter, recipients) = (Counter::UsualRecipients(self.id), self.sent(Activity::ExternalRecipients));
-        let (last, hour_began) = (counter.slot(self.now), counter.slot(self.now.minus_millis(3_600_000)));
+        let counter = Counter::UsualRecipients(self.id);
+        let recipients = self.sent(Activity::ExternalRecipients);
+        let last = counter.slot(self.now);
+        let hour_began = counter.slot(self.now.minus_millis(3_600_000));
         let earlier = self.counters.window(&counter).into_iter().flat_map(|window| window.slots(last));
         let usual = earlier.filter(|(slot, _)| *slot < hour_began).map(|(_, count)| count).max().unwrap_or(0);
         if recipients > USUAL_FACTOR * usual { recipients } else { 0 }

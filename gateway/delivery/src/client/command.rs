@@ -68,7 +68,8 @@ impl Envelope<'_> {
             }
         }
         if let (Some(_), Some(by)) = (offered.deliver_by, &self.options.deliver_by) {
-            let (by_millis, now_millis) = (i128::from(by.by.get()), i128::from(self.now.get()));
+            let by_millis = i128::from(by.by.get());
+            let now_millis = i128::from(self.now.get());
             // RFC 2852 4: nine digits and a sign.
             let seconds = ((by_millis - now_millis) / 1000).clamp(-999_999_999, 999_999_999);
             let mode = if by.or_return { 'R' } else { 'N' };

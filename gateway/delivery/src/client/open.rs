@@ -167,7 +167,8 @@ impl<'a> Opening<'a> {
             return Err(self.failure(Stage::StartTls, tls_ending((4, 7, 4), answer)));
         }
         if let Some(login) = self.hop.auth.clone() {
-            let (under_tls, timeouts) = (self.tls.is_some(), self.timeouts());
+            let under_tls = self.tls.is_some();
+            let timeouts = self.timeouts();
             let logged_in = auth::log_in(&mut self.connection, &self.capabilities, &login, under_tls, timeouts).await;
             logged_in.map_err(|ending| self.failure(Stage::Auth, ending))?;
         }

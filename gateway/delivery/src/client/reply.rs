@@ -201,7 +201,9 @@ fn enhanced(text: &str) -> Option<(u16, u16)> {
         let digits = (1..=3).contains(&number.len()) && number.bytes().all(|byte| byte.is_ascii_digit());
         digits.then(|| number.parse::<u16>().ok()).flatten()
     });
-    let (class, subject, detail) = (numbers.next()??, numbers.next()??, numbers.next()??);
+    let class = numbers.next()??;
+    let subject = numbers.next()??;
+    let detail = numbers.next()??;
     (numbers.next().is_none() && matches!(class, 2 | 4 | 5)).then_some((subject, detail))
 }
 

@@ -249,7 +249,8 @@ impl Session {
             self.state = State::Broken;
             return Ok(());
         }
-        let (block, time_limit) = (self.timeouts.block, self.timeouts.reset);
+        let block = self.timeouts.block;
+        let time_limit = self.timeouts.reset;
         let during = "after DATA without recipients";
         let sent = self.connection.write(b".\r\n", block).await;
         sent.map_err(|error| self.lost(during, &error))?;

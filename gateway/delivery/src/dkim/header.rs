@@ -21,7 +21,8 @@ pub(super) fn author_domain(header: &[u8]) -> Option<DomainName> {
     let is_from = |field: &&Field<'_>| field.name.eq_ignore_ascii_case(b"from");
     let parsed_fields = fields(header);
     let mut from = parsed_fields.iter().filter(is_from);
-    let (one, another) = (from.next()?, from.next());
+    let one = from.next()?;
+    let another = from.next();
     if another.is_some() {
         return None;
     }

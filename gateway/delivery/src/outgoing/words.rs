@@ -204,7 +204,8 @@ impl Phrase {
 
     /// Ends the phrase; `is_name`: the next character shows that it is not an address.
     fn finish(&mut self, is_name: bool, tokens: &mut Vec<String>) -> Option<()> {
-        let (written, shown) = (std::mem::take(&mut self.written), std::mem::take(&mut self.shown));
+        let written = std::mem::take(&mut self.written);
+        let shown = std::mem::take(&mut self.shown);
         if written.is_ascii() {
             // A quoted string may have spaces, so it is not split.
             tokens.extend(Some(written.trim().to_owned()).filter(|text| !text.is_empty()));

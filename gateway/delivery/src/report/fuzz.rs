@@ -39,7 +39,12 @@ pub(crate) fn check(data: &[u8]) {
     let mut texts = data.split(|&byte| byte == 0);
     let original = texts.next().unwrap_or_default();
     let mut text = || String::from_utf8_lossy(texts.next().unwrap_or_default()).into_owned();
-    let (answer, host, given, envelope_id, message_id, local) = (text(), text(), text(), text(), text(), text());
+    let answer = text();
+    let host = text();
+    let given = text();
+    let envelope_id = text();
+    let message_id = text();
+    let local = text();
     let Ok(domain) = DomainName::parse("remote.example") else { return };
     let Ok(address) = Address::new(&local, domain.clone()).or_else(|_| Address::new("bob", domain)) else { return };
     let attempt = |millis, outcome| Attempt {

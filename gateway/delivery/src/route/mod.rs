@@ -280,7 +280,8 @@ impl Router {
         for host in route.hosts.iter().take(HOPS_MAX) {
             let (name, addresses, port) = match host {
                 Smarthost::Address(address, port) => {
-                    let (name, addresses) = (format!("[{address}]"), vec![*address]);
+                    let name = format!("[{address}]");
+                    let addresses = vec![*address];
                     let found = HostAddresses { addresses, secure: false, are_bogus: false, canonical: name.clone() };
                     (name, Ok(found), *port)
                 }

@@ -62,7 +62,8 @@ impl Dane {
         }
         let end_entity = ParsedCertificate::try_from(presented.end_entity)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        let (intermediates, now) = (presented.intermediates, presented.now);
+        let intermediates = presented.intermediates;
+        let now = presented.now;
         verify_server_cert_signed_by_trust_anchor(&end_entity, &roots, intermediates, now, algorithms)?;
         for_any(&self.names, |name| {
             verify_server_name(&end_entity, name)

@@ -33,12 +33,15 @@ impl ReportMessage<'_> {
 
     /// RFC 8460 5.1.
     fn file_name(&self) -> String {
-        let (begin, end) = (json::begin(self.day).as_second(), json::end(self.day).as_second());
+        let begin = json::begin(self.day).as_second();
+        let end = json::end(self.day).as_second();
         format!("{}!{}!{begin}!{end}.json.gz", self.submitter, self.domain)
     }
 
     pub(super) fn text(&self) -> String {
-        let (submitter, domain, id) = (self.submitter, self.domain, self.id);
+        let submitter = self.submitter;
+        let domain = self.domain;
+        let id = self.id;
         // No line of base64 or of the text part begins like this.
         let boundary = "=_tlsrpt";
         let date = self.now.to_zoned(jiff::tz::TimeZone::UTC).strftime("%a, %d %b %Y %H:%M:%S %z");

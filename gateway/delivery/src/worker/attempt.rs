@@ -77,7 +77,8 @@ pub(crate) async fn run(core: Arc<Core>, name: Arc<str>, first: QueuedJob<Delive
     let connection = Connection { core, name };
     let mut session = None;
     let mut next = Some(first);
-    let (mut end, mut verdict) = (SessionEnd::Closed, job::not_tried(1, "connection closed"));
+    let mut end = SessionEnd::Closed;
+    let mut verdict = job::not_tried(1, "connection closed");
     while let Some(queued_job) = next.take() {
         match connection.process(queued_job, &mut session).await {
             Step::Next => next = connection.next(session.as_ref().is_some_and(OpenSession::is_reusable)).await,
@@ -221,7 +222,8 @@ impl Connection {
     }
 
     fn route<'a>(&'a self, job: &DeliveryJob) -> BoxFuture<'a, Result<Vec<Hop>, RouteFailure>> {
-        let (network, fresh) = (&self.core.network, job.was_no_such_domain());
+        let network = &self.core.network;
+        let fresh = job.was_no_such_domain();
         match self.name.strip_prefix(TLS_OPTIONAL_PREFIX) {
             Some(destination) => network.route_without_policy(destination, fresh),
             None => network.route(&self.name, fresh),

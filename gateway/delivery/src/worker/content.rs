@@ -77,7 +77,8 @@ impl ByteStream for Source {
 /// # Errors
 /// [`ContentFault`].
 pub(crate) async fn open(job: &DeliveryJob, path: Path) -> Result<Source, ContentFault> {
-    let (core, head) = (&job.core, &job.head);
+    let core = &job.core;
+    let head = &job.head;
     let content: Arc<dyn Content> =
         Arc::from(core.client.store().open_outbound(job.handle.group, head.view.item).await?);
     let prepared = head.prepared.get_or_try_init(|| prepare(&content)).await?;

@@ -45,7 +45,8 @@ impl Delivery<'_> {
             Some(address) => self.is_local(address.domain()).await?,
             None => false,
         };
-        let (srs, now) = (self.srs().await?, self.core.now());
+        let srs = self.srs().await?;
+        let now = self.core.now();
         let mut alike: Vec<Vec<ForwardedRecipient>> = Vec::new();
         let routes = self.core.client.exchange_routes_for(onward, self.is_submitted()).await?;
         for to in ForwardedRecipient::all((onward.clone(), routes), &sender, is_local, &srs, now) {

@@ -276,7 +276,9 @@ impl Group {
             let bulk = bulk_of(due.places.len(), due.normal as usize);
             for (&place, is_bulk) in due.places.iter().zip(bulk).take(granted) {
                 self.handle.claimed(1);
-                let (core, handle, destination) = (self.core.clone(), self.handle.clone(), name.clone());
+                let core = self.core.clone();
+                let handle = self.handle.clone();
+                let destination = name.clone();
                 claims.push(Claim { core, handle, destination, place, is_bulk, handed_on: false });
             }
         }

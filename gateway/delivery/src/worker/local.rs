@@ -176,7 +176,8 @@ impl Delivery<'_> {
         address: &Address,
         found: Destinations,
     ) -> Result<Result<Destinations, Verdict>, StoreError> {
-        let (view, client) = (&self.job.head.view, &self.core.client);
+        let view = &self.job.head.view;
+        let client = &self.core.client;
         if !self.is_submitted() || !client.supports_sender_rules() {
             return Ok(Ok(found));
         }
@@ -225,7 +226,8 @@ impl Delivery<'_> {
 
     fn request(&self, taken: &Taken, found: &Found, message: (TenantId, Ingested)) -> Request {
         let accounts: Vec<_> = found.accounts.iter().filter(|account| account.tenant == message.0).cloned().collect();
-        let (source, messages) = (Source::Queue { group: self.job.handle.group, place: taken.place }, [message]);
+        let source = Source::Queue { group: self.job.handle.group, place: taken.place };
+        let messages = [message];
         let mut copies = Copies::new(source, &self.job.head.view.sender, &messages).with_fields(&self.job.head.fields);
         let all = copies.add(Recipient {
             address: &taken.recipient.address,

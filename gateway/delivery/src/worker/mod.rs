@@ -316,7 +316,8 @@ impl Core {
         }
         // Another worker may try the waiting recipients at once.
         let waiting = self.scheduler.lock().drain(|_| true);
-        let (began, not_tried) = (Instant::now(), job::not_tried(1, "the server is shutting down"));
+        let began = Instant::now();
+        let not_tried = job::not_tried(1, "the server is shutting down");
         let give_back = async {
             for (_, queued_job) in waiting {
                 queued_job.job.settle_all(began, &not_tried).await;

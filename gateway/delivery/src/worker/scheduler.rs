@@ -152,7 +152,8 @@ impl<T, V: Clone> Scheduler<T, V> {
         let destination = self.destination(now, name);
         let before = destination.standing;
         let result = done(destination);
-        let (after, count) = (destination.standing, destination.in_memory);
+        let after = destination.standing;
+        let count = destination.in_memory;
         let of_before = &mut self.in_memory[before as usize];
         *of_before = of_before.saturating_sub(count);
         self.in_memory[after as usize] += count;
@@ -279,7 +280,8 @@ impl<T, V: Clone> Scheduler<T, V> {
 
     /// Applies the rate limits after a message was started.
     fn pace(&mut self, now: Instant, name: &Arc<str>) {
-        let (pause, of_destination) = (self.limits.pause, self.limits.pause_per_destination);
+        let pause = self.limits.pause;
+        let of_destination = self.limits.pause_per_destination;
         if !pause.is_zero() {
             self.next_message = Some(self.next_message.map_or(now, |next| next.max(now)) + pause);
         }

@@ -166,13 +166,15 @@ impl Connection {
             return SendResult::Stale(job);
         }
         let mut results: Vec<Option<Verdict>> = vec![None; job.recipients.len()];
-        let (mut needs_another, mut why_left) = (false, None);
+        let mut needs_another = false;
+        let mut why_left = None;
         for (at, verdict) in ended.envelope.into_iter().zip(ended.sent.verdicts) {
             let Some(verdict) = settled(verdict, &ended.peer) else {
                 needs_another = true;
                 continue;
             };
-            let (place, verdict) = (job.recipients[at].place, self.postponed(job.handle.group, verdict));
+            let place = job.recipients[at].place;
+            let verdict = self.postponed(job.handle.group, verdict);
             match attempt.tried.left(place, &verdict, ended.is_reusable) {
                 None => results[at] = Some(verdict),
                 why => {

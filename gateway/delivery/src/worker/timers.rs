@@ -111,7 +111,8 @@ impl Timers {
                 continue;
             }
             self.under_way.push(timer.clone());
-            let (core, queue) = (self.core.clone(), self.queue.clone());
+            let core = self.core.clone();
+            let queue = self.queue.clone();
             self.tasks.spawn(async move {
                 let fired = fire(&core, &queue, &timer).await;
                 let mut rest = REST;

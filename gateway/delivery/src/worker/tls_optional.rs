@@ -44,7 +44,8 @@ impl DeliveryJob {
             why = verdict.answer,
             "required TLS not available, sending without it because of TLS-Required: No"
         );
-        let (core, recipients) = (self.core.clone(), self.recipients.len());
+        let core = self.core.clone();
+        let recipients = self.recipients.len();
         let name: Arc<str> = format!("{TLS_OPTIONAL_PREFIX}{}", self.destination).into();
         core.scheduler.lock().reclaim(Instant::now(), None, (&self.destination, &name), recipients);
         self.destination = name.clone();

@@ -34,7 +34,8 @@ impl Unsubscribe {
             }));
         }
         let to = owner.map_or_else(|| format!("postmaster@{}", list.domain()), |owner| owner.to_string());
-        let (to, list) = (escape(&to), escape(&list.to_string()));
+        let to = escape(&to);
+        let list = escape(&list.to_string());
         Ok(Some(Self::Mail(format!("List-Unsubscribe: <mailto:{to}?subject=unsubscribe%20{list}>\r\n"))))
     }
 

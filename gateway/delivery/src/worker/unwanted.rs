@@ -53,7 +53,8 @@ impl<'a> Unwanted<'a> {
     /// # Errors
     /// Also while the quarantine is full: the message then stays in the queue.
     pub(super) async fn keep(self, positions: &[u32], tenant: TenantId) -> Result<(), StoreError> {
-        let (mail, group) = (self.view.trace_id.as_str(), self.queue.group());
+        let mail = self.view.trace_id.as_str();
+        let group = self.queue.group();
         let failed: Vec<_> = self.view.recipients.iter().filter(|one| positions.contains(&one.position)).collect();
         let Some(first) = failed.first() else { return Ok(()) };
         if self.has_local_copy().await? {

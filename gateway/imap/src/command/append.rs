@@ -62,7 +62,8 @@ pub(crate) async fn run(
     }
     match (target, appending.refused) {
         (Ok(mailbox), None) => {
-            let (messages, bytes) = (appending.messages.len(), appending.bytes);
+            let messages = appending.messages.len();
+            let bytes = appending.bytes;
             let tagged = commit(account, mailbox, appending.messages).await?;
             metric::appended(messages, bytes);
             Ok(tagged)

@@ -48,7 +48,8 @@ pub(crate) async fn run(
     if moves {
         return move_all(session, selected, &selection, target.id).await;
     }
-    let (mailbox, uids) = (selected.view.mailbox, selection.uid_set(selected.view.uids()));
+    let mailbox = selected.view.mailbox;
+    let uids = selection.uid_set(selected.view.uids());
     let map = if selection.count() as u64 > MESSAGES_PER_REQUEST_MAX && account.has_level(Level::COPY_STEPS) {
         copy_in_steps(session, account, AccountCommand::BeginCopy { mailbox, uids, to: target.id }).await?
     } else {
@@ -67,7 +68,8 @@ async fn copy_in_steps(
         AccountReply::CopyBegun(copy) => copy,
         _ => return Err(crate::mailbox::unexpected_reply()),
     };
-    let (mut copied, mut progress) = (UidMap::default(), Progress::new());
+    let mut copied = UidMap::default();
+    let mut progress = Progress::new();
     loop {
         let next = AccountCommand::ContinueCopy { copy, messages_max: MESSAGES_PER_STEP as u32 };
         let AccountReply::Copied { uids, ended } = account.change(next).await? else {
@@ -95,7 +97,8 @@ async fn move_all(
 ) -> Result<Tagged, CommandError> {
     let mailbox = selected.view.mailbox;
     let mut steps = Steps::new(selection.pages(selected.view.uids(), MESSAGES_PER_STEP));
-    let (mut moved, mut progress) = (UidMap::default(), Progress::new());
+    let mut moved = UidMap::default();
+    let mut progress = Progress::new();
     let ended = loop {
         let command = |uids| AccountCommand::Move { mailbox, uids, to };
         let map = match selected.authenticated.account.step(&mut steps, command).await {

@@ -54,8 +54,8 @@ pub(crate) async fn expunge(
         }
     }
     let mut steps = Steps::new(selection.pages(selected.view.uids(), messages_max));
-    let (mut progress, command) =
-        (Progress::new(), |uids| AccountCommand::Expunge { mailbox, uids, deleted_only: true });
+    let mut progress = Progress::new();
+    let command = |uids| AccountCommand::Expunge { mailbox, uids, deleted_only: true };
     while let Some(reply) = selected.authenticated.account.step(&mut steps, command).await? {
         let AccountReply::Expunged(uids) = reply else { return Err(crate::mailbox::unexpected_reply()) };
         selected.view.expunge(&uids);

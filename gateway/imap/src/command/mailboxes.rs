@@ -50,7 +50,8 @@ pub(crate) async fn rename(
     from: &MailboxArg,
     to: &MailboxArg,
 ) -> Result<Tagged, CommandError> {
-    let (from, to) = (from.name(session.out.enabled.utf8)?, to.name(session.out.enabled.utf8)?);
+    let from = from.name(session.out.enabled.utf8)?;
+    let to = to.name(session.out.enabled.utf8)?;
     account.rename_mailbox(&from, &to).await?;
     Ok(Tagged::ok("Rename completed"))
 }

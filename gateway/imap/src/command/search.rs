@@ -161,7 +161,8 @@ fn asks_for_modseq(key: &SearchKey) -> bool {
 }
 
 async fn find(service: Arc<Imap>, selected: &Selected, key: SearchKey) -> Result<Hits, CommandError> {
-    let (view, account) = (&selected.view, &selected.authenticated.account);
+    let view = &selected.view;
+    let account = &selected.authenticated.account;
     let mut keys = Vec::new();
     let test = compile(&key, view, &selected.saved, &mut keys);
     let Some(texts) = TextKeys::new(&keys) else {

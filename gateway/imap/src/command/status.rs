@@ -45,7 +45,8 @@ async fn recent(session: &mut Session, account: &Account, info: &MailboxInfo) ->
     if reported == Uid::new(0) {
         return Ok(u32::try_from(info.messages).unwrap_or(u32::MAX));
     }
-    let (mut from, mut count) = (reported.next(), 0);
+    let mut from = reported.next();
+    let mut count = 0;
     while from < info.uid_next {
         let page = account.states(info.id, UidSet::from_ranges([(from, Uid::new(u32::MAX))])).await?;
         count += page.len();

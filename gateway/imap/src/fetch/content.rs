@@ -132,7 +132,8 @@ impl Decoded {
         while at < wanted.end {
             let Some(piece) = pieces.next().await.map_err(ImapError::ContentLost)? else { break };
             let end = at + piece.len() as u64;
-            let (first, last) = (wanted.start.clamp(at, end) - at, wanted.end.clamp(at, end) - at);
+            let first = wanted.start.clamp(at, end) - at;
+            let last = wanted.end.clamp(at, end) - at;
             session.write_buffered().await?;
             session.wire.write(&piece[position(first)..position(last)]).await?;
             at = end;

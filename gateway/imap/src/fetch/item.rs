@@ -196,7 +196,8 @@ impl Response<'_> {
     fn row_item(&mut self, item: &FetchItem) -> Result<(), CommandError> {
         debug_assert!(!opens_content(item), "{item:?} is not in the row");
         self.begin("");
-        let (row, state) = (self.row, &self.row.state);
+        let row = self.row;
+        let state = &self.row.state;
         let detail = || row.detail.as_ref().ok_or_else(unexpected_reply);
         let account = self.selected.authenticated.account.id();
         let out = &mut self.session.out;

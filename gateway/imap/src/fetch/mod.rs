@@ -147,7 +147,8 @@ async fn changed_since(
     since: ModSeq,
     vanished: bool,
 ) -> Result<Selection, CommandError> {
-    let (view, account) = (&selected.view, &selected.authenticated.account);
+    let view = &selected.view;
+    let account = &selected.authenticated.account;
     let asked = match set {
         SequenceSet::Saved => selected.saved.clone(),
         SequenceSet::Ranges(_) => crate::mailbox::uid_set(&set.resolve(view.uid_next().get().saturating_sub(1))),

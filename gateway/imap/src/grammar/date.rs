@@ -160,7 +160,9 @@ fn zone(cursor: &mut Cursor<'_>) -> Result<i64, SyntaxError> {
 pub fn date_time(moment: UnixMillis) -> String {
     let time = civil_time(moment);
     let month = MONTHS[usize::from(time.month().unsigned_abs()).saturating_sub(1) % 12];
-    let (hour, minute, second) = (time.hour(), time.minute(), time.second());
+    let hour = time.hour();
+    let minute = time.minute();
+    let second = time.second();
     format!("\"{:2}-{month}-{:04} {hour:02}:{minute:02}:{second:02} +0000\"", time.day(), time.year())
 }
 

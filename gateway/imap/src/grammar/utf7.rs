@@ -58,7 +58,8 @@ pub fn decode(name: &[u8]) -> Result<String, Utf7Error> {
 
 fn decode_run(run: &[u8], text: &mut String) -> Option<()> {
     let mut units = Vec::with_capacity(run.len() * 6 / 16 + 1);
-    let (mut bits, mut count) = (0_u32, 0_u32);
+    let mut bits = 0_u32;
+    let mut count = 0_u32;
     for &byte in run {
         bits = (bits << 6 | digit(byte)?) & 0x3f_ffff;
         count += 6;
@@ -102,7 +103,8 @@ fn encode_run(run: &mut Vec<u16>, name: &mut String) {
         return;
     }
     name.push('&');
-    let (mut bits, mut count) = (0_u32, 0_u32);
+    let mut bits = 0_u32;
+    let mut count = 0_u32;
     let mut push = |index: u32| name.push(char::from(ALPHABET[(index & 0x3f) as usize]));
     for unit in run.drain(..) {
         bits = bits << 16 | u32::from(unit);

@@ -89,7 +89,8 @@ pub(crate) fn uid_set(ranges: &[(u32, u32)]) -> UidSet {
 
 /// Elements of both sets.
 pub(crate) fn intersection(one: &UidSet, other: &UidSet) -> UidSet {
-    let (mut one, mut other) = (one.ranges().iter().peekable(), other.ranges().iter().peekable());
+    let mut one = one.ranges().iter().peekable();
+    let mut other = other.ranges().iter().peekable();
     let mut both = Vec::new();
     while let (Some(&&(a, b)), Some(&&(c, d))) = (one.peek(), other.peek()) {
         if a.max(c) <= b.min(d) {

@@ -66,7 +66,8 @@ impl TextKeys {
     pub(crate) fn new(keys: &[&TextKey]) -> Option<Self> {
         let mut texts = Self { count: keys.len(), ..Self::default() };
         let mut fields: HashMap<Vec<u8>, Vec<(usize, Needle)>> = HashMap::new();
-        let (mut of_body, mut of_text) = (Vec::new(), Vec::new());
+        let mut of_body = Vec::new();
+        let mut of_text = Vec::new();
         for (at, &key) in keys.iter().enumerate() {
             let envelope = match key {
                 TextKey::From(text) => EnvelopeKey::From(Needle::new(text)),
@@ -191,7 +192,9 @@ impl TextKeys {
 fn is_in_addresses(addresses: &[EnvelopeAddress<&[u8]>], needle: &Needle) -> bool {
     addresses.iter().any(|address| {
         let part = |part: Option<&[u8]>| header::text(part.unwrap_or_default());
-        let (name, mailbox, host) = (part(address.name), part(address.mailbox), part(address.host));
+        let name = part(address.name);
+        let mailbox = part(address.mailbox);
+        let host = part(address.host);
         needle.is_in(&Folded::new(&format!("{name} <{mailbox}@{host}>")))
     })
 }

@@ -320,7 +320,8 @@ impl Session {
         &mut self,
         work: impl Future<Output = Result<T, CommandError>>,
     ) -> Result<T, CommandError> {
-        let (draining, mut next_sign) = (self.shutdown.draining(), Instant::now() + KEEPALIVE_INTERVAL);
+        let draining = self.shutdown.draining();
+        let mut next_sign = Instant::now() + KEEPALIVE_INTERVAL;
         tokio::pin!(work, draining);
         loop {
             // Further input stays in the socket. If the client sends that much and disconnects, the next keepalive

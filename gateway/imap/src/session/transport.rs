@@ -82,7 +82,8 @@ impl Deflate {
             return Ok(None);
         }
         let target = buf.initialize_unfilled();
-        let (read, written) = (self.inflate.total_in(), self.inflate.total_out());
+        let read = self.inflate.total_in();
+        let written = self.inflate.total_out();
         let status = self.inflate.decompress(&self.input, target, FlushDecompress::None).map_err(io::Error::other)?;
         let read = usize::try_from(self.inflate.total_in() - read).unwrap_or(usize::MAX);
         let written = usize::try_from(self.inflate.total_out() - written).unwrap_or(usize::MAX);
@@ -107,7 +108,8 @@ impl Deflate {
 
     fn compress(&mut self, mut bytes: &[u8], flush: FlushCompress) -> io::Result<()> {
         loop {
-            let (read, written) = (self.deflate.total_in(), self.deflate.total_out());
+            let read = self.deflate.total_in();
+            let written = self.deflate.total_out();
             self.deflate.compress(bytes, &mut self.scratch, flush).map_err(io::Error::other)?;
             let read = usize::try_from(self.deflate.total_in() - read).unwrap_or(usize::MAX);
             let written = usize::try_from(self.deflate.total_out() - written).unwrap_or(usize::MAX);

@@ -166,7 +166,8 @@ fn joined_words(name: &[u8]) -> Option<Vec<u8>> {
     let lower = name.to_ascii_lowercase();
     let word = &lower[memchr::memmem::find(&lower, b"=?")?..];
     let opening = &word[..=memchr::memchr_iter(b'?', word).nth(2)?];
-    let (mut joined, mut from) = (Vec::new(), 0);
+    let mut joined = Vec::new();
+    let mut from = 0;
     for at in memchr::memmem::find_iter(&lower, opening) {
         if let Some(before) = name[from..at].trim_ascii_end().strip_suffix(b"?=") {
             joined.extend_from_slice(before);

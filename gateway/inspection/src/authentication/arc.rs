@@ -27,7 +27,8 @@ pub(super) fn prepare(
     message: &Message,
     repairs: &Repairs,
 ) -> Result<bool, Entry> {
-    let (signatures, seals) = (&parsed.ams_headers, &parsed.as_headers);
+    let signatures = &parsed.ams_headers;
+    let seals = &parsed.as_headers;
     if !parsed.has_arc_errors && signatures.len() + seals.len() + parsed.aar_headers.len() == 0 {
         return Ok(false);
     }
@@ -71,7 +72,10 @@ pub(super) async fn check(
 
 /// Comments and quoted strings may contain text of the sender, so they are skipped.
 fn says_dmarc_passed(results: &[u8]) -> bool {
-    let (mut plain, mut depth, mut is_quoted, mut is_escaped) = (String::new(), 0_u32, false, false);
+    let mut plain = String::new();
+    let mut depth = 0_u32;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for byte in results {
         match byte {
             _ if std::mem::take(&mut is_escaped) => {}

@@ -116,7 +116,8 @@ pub(super) async fn verify(
     // The header may have a bare CR. We build the relaxed form, and mail-auth hashes it like the simple one.
     let relax = |(name, value): &(&[u8], &[u8])| RelaxedField::new(name, value);
     let fields: Vec<_> = parsed.headers.iter().map(relax).collect();
-    let (mut simple, mut relaxed) = (parsed.clone(), parsed.clone());
+    let mut simple = parsed.clone();
+    let mut relaxed = parsed.clone();
     simple.dkim_headers.retain(|field| field.header.ch == Canonicalization::Simple);
     relaxed.dkim_headers.retain(|field| field.header.ch == Canonicalization::Relaxed);
     let own: Vec<_> = relaxed.dkim_headers.iter().map(|field| relax(&(field.name, field.value))).collect();

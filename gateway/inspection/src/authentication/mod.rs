@@ -60,7 +60,8 @@ impl Verifier {
             let entries = spf.await.into_iter().chain([Method::Dkim, Method::Dmarc].map(unchecked)).collect();
             return Checked { entries, is_too_large: true, ..Checked::default() };
         }
-        let (author, repairs) = (author::domain(message), Repairs::of(message));
+        let author = author::domain(message);
+        let repairs = Repairs::of(message);
         let mut parsed = signed::parse(message.received_header());
         let ignored = dkim::prepare(&mut parsed, message, author.as_ref(), &repairs);
         let chain = arc::prepare(&mut parsed, message, &repairs);

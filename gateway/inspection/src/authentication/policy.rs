@@ -44,7 +44,8 @@ impl Record {
     /// `None` if the text does not begin with `v=DMARC1`.
     fn parse(text: &[u8]) -> Option<Self> {
         tags::parts(text).next()?.filter(|tag| tag.is("v") && tag.word() == "dmarc1")?;
-        let (mut record, mut addresses) = (Self::default(), Vec::new());
+        let mut record = Self::default();
+        let mut addresses = Vec::new();
         for tag in tags::tags(text) {
             match (tag.name().as_str(), tag.word().as_str()) {
                 ("p", value) => record.own = disposition(value).or(record.own),

@@ -41,7 +41,8 @@ pub(crate) struct Tally(Mutex<BTreeMap<(u32, DomainName), DmarcCounts>>);
 
 impl Tally {
     pub(crate) fn add(&self, counts: DmarcCounts) {
-        let (mut all, key) = (self.0.lock(), (counts.day, counts.domain.clone()));
+        let mut all = self.0.lock();
+        let key = (counts.day, counts.domain.clone());
         if let Some(known) = all.get_mut(&key) {
             counts.rows.iter().for_each(|(row, messages)| known.add(row, *messages));
         } else if all.len() < DOMAINS_MAX {
@@ -51,7 +52,9 @@ impl Tally {
 
     /// The counts for one command.
     fn take(&self) -> Vec<DmarcCounts> {
-        let (mut all, mut taken, mut rows) = (self.0.lock(), Vec::new(), 0);
+        let mut all = self.0.lock();
+        let mut taken = Vec::new();
+        let mut rows = 0;
         while rows < REPORT_ROWS_MAX
             && let Some((_, counts)) = all.pop_first()
         {
@@ -133,7 +136,8 @@ impl Reporter {
     async fn recipients(&self, counts: &DmarcCounts) -> Result<Vec<Address>, Temporary> {
         let mut recipients = Vec::new();
         for address in document::addresses(counts) {
-            let (host, domain) = (address.domain().as_str(), counts.domain.as_str());
+            let host = address.domain().as_str();
+            let domain = counts.domain.as_str();
             let consent = format!("{domain}._report._dmarc.{host}");
             if is_within(host, domain)
                 || is_same_organisation(&self.checks.0.dns, domain, host).await?

@@ -46,8 +46,8 @@ impl Summary {
         for record in report.records() {
             let Some(address) = record.source_ip() else { continue };
             let source = self.sources.entry((record.header_from().to_lowercase(), address)).or_default();
-            let (spf, dkim) =
-                (record.dmarc_spf_result() == DmarcResult::Pass, record.dmarc_dkim_result() == DmarcResult::Pass);
+            let spf = record.dmarc_spf_result() == DmarcResult::Pass;
+            let dkim = record.dmarc_dkim_result() == DmarcResult::Pass;
             let is_refused =
                 matches!(record.action_disposition(), ActionDisposition::Quarantine | ActionDisposition::Reject);
             let count = |counts: bool| u64::from(record.count()) * u64::from(counts);

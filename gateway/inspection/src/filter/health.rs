@@ -55,7 +55,8 @@ impl Filter {
     }
 
     pub(super) fn problems(&self) -> Vec<String> {
-        let (state, name) = (self.health.state.lock(), &self.settings.name);
+        let state = self.health.state.lock();
+        let name = &self.settings.name;
         let effect = if self.settings.defers() { "deferred" } else { "accepted unchecked" };
         let outage = state.outage.iter().map(|cause| {
             format!("filter {name} at {} does not work, mail is {effect}: {cause}", self.settings.address)
@@ -79,7 +80,8 @@ impl Filter {
 
     /// A warning, if the filter works.
     async fn test(&self) -> Result<Option<String>, Failure> {
-        let (address, text) = (&self.settings.address, self.settings.test_text.as_deref());
+        let address = &self.settings.address;
+        let text = self.settings.test_text.as_deref();
         match self.settings.kind {
             FilterKind::Clamd => clamd::test(address, text).await,
             FilterKind::Rspamd => rspamd::test(address, text).await.map(|()| None),

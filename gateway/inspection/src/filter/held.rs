@@ -35,7 +35,8 @@ struct Reservation {
 
 impl Reservation {
     fn add_block(&mut self, share_bytes: u64) -> Result<(), Failure> {
-        let (mut usage, more) = (self.memory.0.lock(), BLOCK_BYTES as u64);
+        let mut usage = self.memory.0.lock();
+        let more = BLOCK_BYTES as u64;
         let of_client = usage.of_clients.get(&self.client).copied().unwrap_or(0) + more;
         if of_client > share_bytes || usage.total_bytes + more > share_bytes.saturating_mul(2) {
             return Err(Failure::Message("the memory for milters is in use".to_owned()));

@@ -214,7 +214,8 @@ impl Run {
     }
 
     fn unchecked(&self, failure: &Failure) -> Option<Finding> {
-        let (settings, rule) = (&self.filter.settings, Rule::Fixed(failure.action(), "when_unavailable"));
+        let settings = &self.filter.settings;
+        let rule = Rule::Fixed(failure.action(), "when_unavailable");
         let reply = Some((451, (7, 1), "Message could not be checked, try again later".to_owned()));
         settings
             .defers()
@@ -264,7 +265,8 @@ impl Run {
     }
 
     async fn connect(filter: &Filter, transaction: &Transaction, deadline: Instant) -> Result<Open, Failure> {
-        let (name, address) = (&filter.settings.name, &filter.settings.address);
+        let name = &filter.settings.name;
+        let address = &filter.settings.address;
         let check_outage = || filter.outage().map_or(Ok(()), |cause| Err(Failure::Message(cause)));
         check_outage()?;
         let of_client = filter.of_clients.acquire(transaction.peer_network());

@@ -46,14 +46,16 @@ impl Session {
     async fn check(&mut self, stage: Stage) -> Option<Finding> {
         let is_data = matches!(stage, Stage::Data(_));
         self.transaction.stages.push(stage);
-        let (transaction, last) = (&self.transaction, self.transaction.stages.len() - 1);
+        let transaction = &self.transaction;
+        let last = self.transaction.stages.len() - 1;
         if is_data {
             self.runs.retain(|run| run.covers(transaction, &transaction.stages));
         }
         if self.awaits_client && !transaction.opening.peer.ip().is_loopback() {
             return None;
         }
-        let (mut refusal, until) = (None, Instant::now() + MILTERS_TIME_MAX);
+        let mut refusal = None;
+        let until = Instant::now() + MILTERS_TIME_MAX;
         for run in &mut self.runs {
             if refusal.is_none() && (is_data || run.covers(transaction, &transaction.stages[last..])) {
                 refusal = run.stage(transaction, until).await;
@@ -73,7 +75,9 @@ impl Session {
             self.transaction.client = client;
             self.runs.iter_mut().for_each(Run::restart);
         }
-        let (transaction, bytes, until) = (&self.transaction, &self.block[..], Instant::now() + MILTERS_TIME_MAX);
+        let transaction = &self.transaction;
+        let bytes = &self.block[..];
+        let until = Instant::now() + MILTERS_TIME_MAX;
         let (mut milters, scanners): (Vec<_>, Vec<_>) = self.runs.iter_mut().partition(|run| run.is_milter());
         let mut scans = Vec::with_capacity(scanners.len());
         for run in scanners {

@@ -71,7 +71,9 @@ impl Header {
 
     /// The changes that make this header from the received one.
     pub(crate) fn changes(&self) -> Vec<HeaderChange> {
-        let (mut changes, mut added, mut position) = (Vec::new(), Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut added = Vec::new();
+        let mut position = 0;
         let mut seen: HashMap<Vec<u8>, u32> = HashMap::new();
         for entry in &self.entries {
             let Entry::Received(range, replacement) = entry else {

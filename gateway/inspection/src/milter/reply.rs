@@ -78,7 +78,8 @@ fn argument(data: &[u8]) -> Result<String, Failure> {
 /// connection is closed.
 fn refusal(reply: &str) -> Option<Reply> {
     let code = reply.get(..3)?.parse().ok().filter(|code| (400..600).contains(code))?;
-    let (mut status, mut texts) = (None, Vec::new());
+    let mut status = None;
+    let mut texts = Vec::new();
     for line in reply.split(['\r', '\n']).filter(|line| !line.is_empty()).take(LINES_MAX) {
         let rest = line.get(4..).unwrap_or_default();
         let (first, after) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -106,7 +107,8 @@ fn refusal(reply: &str) -> Option<Reply> {
 /// can neither add a field nor end the header.
 fn field(data: &[u8], has_leading_space: bool) -> Option<(String, Vec<u8>, bool)> {
     let mut texts = data.split(|byte| *byte == 0);
-    let (name, value) = (std::str::from_utf8(texts.next()?).ok()?, texts.next()?);
+    let name = std::str::from_utf8(texts.next()?).ok()?;
+    let value = texts.next()?;
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':') {
         return None;
     }

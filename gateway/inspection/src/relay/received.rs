@@ -151,7 +151,8 @@ fn host(first: &str, from: &[Token<'_>], is_exim: bool) -> Option<Host> {
 /// The address in a comment of the forms `NAME [ADDRESS] ...`, `[ADDRESS] ...` and `ADDRESS`.
 fn address_in(comment: &str) -> Option<IpAddr> {
     let mut words = comment.split_whitespace();
-    let (first, second) = (words.next()?, words.next());
+    let first = words.next()?;
+    let second = words.next();
     match second {
         _ if first.starts_with('[') => literal(first),
         Some(second) if second.starts_with('[') && first != "helo" && !first.contains('=') => literal(second),
@@ -214,7 +215,8 @@ fn comment_length(inside: &str) -> usize {
 }
 
 fn word_length(text: &str) -> usize {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let ends = |byte: u8| {
         match byte {
             _ if std::mem::take(&mut is_escaped) => {}

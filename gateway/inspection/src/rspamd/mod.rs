@@ -120,14 +120,16 @@ impl Rspamd {
         address: &str,
     ) -> Result<Self, Failure> {
         let client = &transaction.client;
-        let (client_address, sender) = (client.address.to_string(), transaction.opening.sender.to_string());
+        let client_address = client.address.to_string();
+        let sender = transaction.opening.sender.to_string();
         let mut fields = vec![("IP", client_address.as_str()), ("Helo", &client.helo), ("From", &sender)];
         fields.extend(transaction.client_name().await.map(|name| ("Hostname", name)));
         fields.extend(client.user.as_ref().map(|user| ("User", user.as_str())));
         fields.extend(client.tls.as_ref().map(|(version, _)| ("TLS-Version", version.as_str())));
         // rspamd cannot parse `Postmaster` without a domain, and adds 8 points for a broken header.
         let postmaster = format!("postmaster@{}", transaction.hostname);
-        let (mut mail, mut recipients) = (None, Vec::new());
+        let mut mail = None;
+        let mut recipients = Vec::new();
         for stage in &transaction.stages {
             match stage {
                 Stage::Mail => {}
@@ -162,7 +164,8 @@ impl Rspamd {
         let finding = scan.finding(&self.name, usual)?;
         if let Some(mail) = &self.mail {
             let is_by_rule = matches!(finding.rule, Rule::Fixed(..));
-            let (action, symbols) = (one_line(&scan.action), scan.deciding_symbols(is_by_rule));
+            let action = one_line(&scan.action);
+            let symbols = scan.deciding_symbols(is_by_rule);
             tracing::info!(
                 mail,
                 filter = self.name,
@@ -252,7 +255,8 @@ pub(crate) async fn learn(
     content: &dyn Content,
 ) -> Result<(), Failure> {
     let path = if is_spam { "/learnspam" } else { "/learnham" };
-    let (mut post, mut at) = (Post::begin(connect(address).await?, path, &[("Password", password)]).await?, 0);
+    let mut post = Post::begin(connect(address).await?, path, &[("Password", password)]).await?;
+    let mut at = 0;
     while at < content.size_bytes() {
         let piece =
             content.read(at..content.size_bytes()).await.map_err(|error| Failure::Message(error.to_string()))?;

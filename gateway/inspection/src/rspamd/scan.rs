@@ -130,8 +130,10 @@ impl Scan {
     /// # Errors
     /// If the scan did not finish, unless the message is spam already.
     pub(crate) fn finding(&self, name: &str, usual: Option<Action>) -> Result<Finding, Failure> {
-        let (score, requested) = (self.own_score(), self.requested());
-        let (is_spam, is_unfinished) = (score >= JUNK_SCORE, self.is_unfinished());
+        let score = self.own_score();
+        let requested = self.requested();
+        let is_spam = score >= JUNK_SCORE;
+        let is_unfinished = self.is_unfinished();
         match is_unfinished {
             true if self.symbols.is_empty() => return Err(Failure::Filter("the scan did not finish".to_owned())),
             true if !is_spam => return Err(Failure::Message("the scan did not finish".to_owned())),

@@ -72,7 +72,8 @@ impl Control {
             }
             DIRSYNC => {
                 let mut fields = fields()?;
-                let (has_more, _size) = (fields.number(INTEGER)? != 0, fields.number(INTEGER)?);
+                let has_more = fields.number(INTEGER)? != 0;
+                let _size = fields.number(INTEGER)?;
                 Self::DirSync { has_more, cookie: fields.bytes(STRING)?.to_vec() }
             }
             SHOW_DELETED => Self::ShowDeleted,

@@ -100,7 +100,8 @@ impl Filter {
                 ber::container(0xa4, &[ber::string(attribute), ber::container(ber::SEQUENCE, &parts)])
             }
             Self::Extensible { attribute, in_dn, rule, value } => {
-                let (rule, attribute) = (unless_empty(0x81, rule.as_bytes()), unless_empty(0x82, attribute.as_bytes()));
+                let rule = unless_empty(0x81, rule.as_bytes());
+                let attribute = unless_empty(0x82, attribute.as_bytes());
                 let in_dn = unless_empty(0x84, if *in_dn { &[0xff] } else { &[] });
                 ber::container(0xa9, &[rule, attribute, ber::element(0x83, value), in_dn])
             }
@@ -175,7 +176,8 @@ pub fn attribute(name: &str) -> Result<String, Malformed> {
 
 fn unescape(value: &str) -> Result<Vec<u8>, Malformed> {
     const ESCAPE: Malformed = Malformed(r"in a value, write ( as \28, ) as \29, * as \2a and \ as \5c");
-    let (mut bytes, mut plain) = (value.bytes(), Vec::new());
+    let mut bytes = value.bytes();
+    let mut plain = Vec::new();
     while let Some(byte) = bytes.next() {
         let mut digit = || bytes.next().and_then(|digit| char::from(digit).to_digit(16)).ok_or(ESCAPE);
         plain.push(match byte {

@@ -83,11 +83,13 @@ impl Message {
     /// [`Malformed`].
     pub fn decode(message: &[u8]) -> Result<Self, Malformed> {
         let mut fields = Reader(message).inside(SEQUENCE)?;
-        let (id, tag) = (fields.number(INTEGER)?, fields.peek().unwrap_or(0));
+        let id = fields.number(INTEGER)?;
+        let tag = fields.peek().unwrap_or(0);
         let mut request = fields.inside(tag)?;
         let operation = match tag {
             0x60 => {
-                let (version, name) = (request.number(INTEGER)?, encoding::text(request.bytes(STRING)?).into_owned());
+                let version = request.number(INTEGER)?;
+                let name = encoding::text(request.bytes(STRING)?).into_owned();
                 Operation::Bind(
                     version,
                     name,
@@ -126,11 +128,13 @@ fn search(mut fields: Reader<'_>) -> Result<SearchRequest, Malformed> {
         1 => Scope::OneLevel,
         _ => Scope::Subtree,
     };
-    let (_aliases, size_limit, time_limit) =
-        (fields.number(ENUMERATED)?, fields.number(INTEGER)?, fields.number(INTEGER)?);
-    let (is_types_only, filter) =
-        (fields.bytes(BOOLEAN)? != [0], filter(&mut fields, DEPTH_MAX, &mut { FILTERS_MAX })?);
-    let (mut names, mut attributes) = (fields.inside(SEQUENCE)?, Vec::new());
+    let _aliases = fields.number(ENUMERATED)?;
+    let size_limit = fields.number(INTEGER)?;
+    let time_limit = fields.number(INTEGER)?;
+    let is_types_only = fields.bytes(BOOLEAN)? != [0];
+    let filter = filter(&mut fields, DEPTH_MAX, &mut { FILTERS_MAX })?;
+    let mut names = fields.inside(SEQUENCE)?;
+    let mut attributes = Vec::new();
     while names.peek().is_some() {
         attributes.push(names.text()?);
     }
@@ -160,7 +164,8 @@ fn filter(outer: &mut Reader<'_>, depth_left: usize, count_left: &mut usize) -> 
         (0xa4, _) => Filter::Substrings(inner.text()?, substrings(inner.inside(SEQUENCE)?, count_left)?),
         (0xa9, _) => {
             let mut optional = |tag| String::from_utf8_lossy(inner.bytes(tag).unwrap_or_default()).into_owned();
-            let (rule, attribute) = (optional(0x81), optional(0x82));
+            let rule = optional(0x81);
+            let attribute = optional(0x82);
             let value = inner.bytes(0x83)?.to_vec();
             Filter::Extensible { attribute, in_dn: inner.bytes(0x84).is_ok_and(|flag| flag != [0]), rule, value }
         }

@@ -52,7 +52,8 @@ impl Search {
 
     fn encode(&self) -> Vec<u8> {
         let attributes: Vec<_> = self.attributes.iter().map(ber::string).collect();
-        let (never_dereference, no_limit) = (ber::number(ENUMERATED, 0), ber::number(INTEGER, 0));
+        let never_dereference = ber::number(ENUMERATED, 0);
+        let no_limit = ber::number(INTEGER, 0);
         let fields = [
             ber::string(&self.base),
             ber::number(ENUMERATED, if self.is_subtree { 2 } else { 0 }),

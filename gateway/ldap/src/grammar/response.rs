@@ -104,7 +104,8 @@ impl Response {
             Some(REFERENCE) => fields.bytes(REFERENCE).map(|_| Body::Reference)?,
             Some(tag) if RESULTS.contains(&tag) => {
                 let mut result = fields.inside(tag)?;
-                let (code, _matched_dn) = (result.number(ENUMERATED)?, result.bytes(STRING)?);
+                let code = result.number(ENUMERATED)?;
+                let _matched_dn = result.bytes(STRING)?;
                 Body::Done(tag, Outcome { code, text: result.text()? })
             }
             _ => return Err(Malformed("a response has an unknown type")),
@@ -135,10 +136,13 @@ impl Response {
 
 fn decode_entry(mut fields: Reader<'_>) -> Result<RawEntry, Malformed> {
     let mut entry = RawEntry { dn: fields.text()?, attributes: Vec::new() };
-    let (mut attributes, mut count) = (fields.inside(SEQUENCE)?, 0);
+    let mut attributes = fields.inside(SEQUENCE)?;
+    let mut count = 0;
     while attributes.peek().is_some() {
         let mut attribute = attributes.inside(SEQUENCE)?;
-        let (name, mut encoded, mut values) = (attribute.text()?, attribute.inside(SET)?, Vec::new());
+        let name = attribute.text()?;
+        let mut encoded = attribute.inside(SET)?;
+        let mut values = Vec::new();
         while encoded.peek().is_some() && values.len() <= VALUES_MAX {
             values.push(encoded.bytes(STRING)?.to_vec());
         }

@@ -75,7 +75,8 @@ pub(super) fn selection(wanted: &[String]) -> Vec<String> {
 }
 
 pub(super) fn of_card(book: &str, entry: &Entry, selection: &[String]) -> RawEntry {
-    let (contact, uid) = (entry.contact(), hex(format!("{book}/{}", entry.name).as_bytes()));
+    let contact = entry.contact();
+    let uid = hex(format!("{book}/{}", entry.name).as_bytes());
     let values = |name: &str| -> Vec<Vec<u8>> {
         match name.to_ascii_lowercase().as_str() {
             "objectclass" => CLASSES.map(Vec::from).into(),

@@ -97,7 +97,8 @@ pub(super) async fn respond(
     (id, request): (i64, SearchRequest),
     paging: Option<(i64, Vec<u8>)>,
 ) -> Vec<u8> {
-    let (began, is_paged) = (Instant::now(), paging.is_some());
+    let began = Instant::now();
+    let is_paged = paging.is_some();
     let (mut output, result, cookie) =
         run(books, client, (id, request), paging).await.unwrap_or_else(|refusal| (Vec::new(), refusal, Vec::new()));
     metric::search_served(result.code, began.elapsed());
@@ -124,7 +125,8 @@ async fn run(
     paging: Option<(i64, Vec<u8>)>,
 ) -> Result<(Vec<u8>, Outcome, Vec<u8>), Outcome> {
     let no_entry = || outcome(NO_SUCH_OBJECT, format!("the search base is {BASE}"));
-    let (name, success) = (Name::parse(&request.base).ok_or_else(no_entry)?, outcome(SUCCESS, ""));
+    let name = Name::parse(&request.base).ok_or_else(no_entry)?;
+    let success = outcome(SUCCESS, "");
     if request.scope == Scope::Base && !matches!(name, Name::Card(..)) {
         let matches = Matcher::new(&request.filter).matches(&Default::default()) == Some(true);
         let entry = matches.then(|| encode(id, entry::fixed(&name, &request.attributes), request.is_types_only));
@@ -213,7 +215,8 @@ impl Scan {
 
     /// Adds the matching cards of a book; returns the result so far.
     fn book(&mut self, copy: &BookCopy, audience: &Audience) -> i64 {
-        let (began, book) = (Instant::now(), &copy.book().name);
+        let began = Instant::now();
+        let book = &copy.book().name;
         if self.only.as_ref().is_some_and(|name| copy.get(name).is_none_or(|entry| !audience.sees(&entry.card))) {
             return NO_SUCH_OBJECT;
         }

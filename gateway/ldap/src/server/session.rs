@@ -80,7 +80,8 @@ pub(super) async fn run(server: &LdapServer, mut connection: Connection) -> io::
 
 /// The next request, or the reason to disconnect.
 async fn next(connection: &mut Connection, login: Option<&Login>) -> io::Result<Result<Message, Outcome>> {
-    let (draining, idle) = (connection.shutdown.draining(), IDLE_TIMEOUTS[usize::from(login.is_some())]);
+    let draining = connection.shutdown.draining();
+    let idle = IDLE_TIMEOUTS[usize::from(login.is_some())];
     let ended = async {
         match login {
             Some(login) => login.ended().await,

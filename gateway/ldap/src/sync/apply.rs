@@ -54,7 +54,8 @@ pub(super) struct Run<'a> {
 
 impl Run<'_> {
     pub(super) async fn execute(&self) -> Result<SyncReport, StoreError> {
-        let (stored, domains) = (self.stored().await?, Domains::read(self.store, &self.source.exchange).await?);
+        let stored = self.stored().await?;
+        let domains = Domains::read(self.store, &self.source.exchange).await?;
         let inputs = Inputs {
             mirror: self.mirror,
             stored: &stored,
@@ -121,7 +122,8 @@ impl Run<'_> {
     fn begin_report(&self, plan: &mut Plan) -> SyncReport {
         let mut notes = std::mem::take(&mut plan.notes);
         if matches!(self.mirror.position, Position::Usn(..)) {
-            let (domain, reader) = (&self.mirror.domain, &self.source.reader);
+            let domain = &self.mirror.domain;
+            let reader = &self.source.reader;
             let text = "the service account may not use DirSync, so each change of the controller causes a full read";
             notes.insert(
                 0,
@@ -299,7 +301,8 @@ impl Run<'_> {
     /// moves between entries, so refused ones are repeated while others succeed.
     async fn write(&self, mut changes: Vec<Change>, report: &mut SyncReport) -> Result<Vec<EntryId>, StoreError> {
         loop {
-            let (count, refusals) = (changes.len(), self.send(&changes).await?);
+            let count = changes.len();
+            let refusals = self.send(&changes).await?;
             let (refused, done): (Vec<_>, Vec<_>) =
                 changes.into_iter().zip(refusals).partition(|(_, refusal)| refusal.is_some());
             report.changes.extend(done.into_iter().map(|((.., line), _)| line).filter(|line| !line.is_empty()));
@@ -316,7 +319,9 @@ impl Run<'_> {
     /// For each change, the directory's refusal.
     async fn send(&self, changes: &[Change]) -> Result<Vec<Option<String>>, StoreError> {
         let Some(by) = self.by else { return Ok(vec![None; changes.len()]) };
-        let (mut refusals, mut batch, mut size_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut refusals = Vec::new();
+        let mut batch = Vec::new();
+        let mut size_bytes = 0;
         for (number, (_, change, _)) in changes.iter().enumerate() {
             size_bytes += record::encode(change).len();
             batch.push(Command::Directory(

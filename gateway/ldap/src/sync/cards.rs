@@ -25,7 +25,8 @@ pub(super) async fn update(
     if books.check_level(BookOwner::Company).is_err() {
         return Ok(());
     }
-    let (prefix, domains) = (source_prefix(&source.name), Domains::read(books.store(), &source.exchange).await?);
+    let prefix = source_prefix(&source.name);
+    let domains = Domains::read(books.store(), &source.exchange).await?;
     let wanted = mirror.entries.values().filter_map(|entry| card(&prefix, entry, &domains)).collect();
     let commands = books.company_changes(|name| name.starts_with(&prefix), wanted).await?;
     if commands.is_empty() {

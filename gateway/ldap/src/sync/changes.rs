@@ -77,7 +77,8 @@ impl Position {
                 _ => Ok(None),
             },
             Self::Time(last) => {
-                let (now, from) = (clock::now(), last.minus_millis(OVERLAP_MILLIS).get().cast_signed());
+                let now = clock::now();
+                let from = last.minus_millis(OVERLAP_MILLIS).get().cast_signed();
                 let from =
                     jiff::Timestamp::from_millisecond(from).unwrap_or_default().strftime("%Y%m%d%H%M%SZ").to_string();
                 Ok(Some((
@@ -97,7 +98,8 @@ async fn dirsync(
     // `name` changes when an entry is renamed or moved.
     let attributes = [servers.schema.all(), vec!["isDeleted", "name"]].concat();
     let search = Search::below(&reader.domain.dn, Filter::any(), &attributes);
-    let (mut changed, mut budget) = (BTreeSet::new(), Budget::LARGE);
+    let mut changed = BTreeSet::new();
+    let mut budget = Budget::LARGE;
     loop {
         let control = Control::DirSync { has_more: false, cookie };
         let (entries, controls) = reader.connection.page(&search, &[control], &mut budget).await?;
@@ -125,7 +127,9 @@ async fn ids(
     control: Option<Control>,
 ) -> Result<BTreeSet<EntryId>, LdapError> {
     let search = Search::below(super::mirror::root(servers, reader), filter, &[servers.schema.of(Field::Id)]);
-    let (mut found, mut cookie, mut budget) = (BTreeSet::new(), Vec::new(), Budget::LARGE);
+    let mut found = BTreeSet::new();
+    let mut cookie = Vec::new();
+    let mut budget = Budget::LARGE;
     loop {
         let page;
         (page, cookie) = reader.connection.next_page((&search, control.clone()), cookie, &mut budget).await?;

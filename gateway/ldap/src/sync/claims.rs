@@ -58,7 +58,8 @@ pub(super) fn resolve(inputs: &Inputs<'_>, plan: &mut Plan, existing: &Existing)
     let claims = Claims::new(inputs, plan, existing);
     let mut ownerless = BTreeMap::new();
     for (id, mut values) in std::mem::take(&mut plan.values) {
-        let (name, stored) = (describe(&values), inputs.stored.get(&id));
+        let name = describe(&values);
+        let stored = inputs.stored.get(&id);
         let is_new_user = matches!(values.kind, EntryKind::User(_)) && stored.is_none_or(|own| own.account.is_none());
         for (position, address) in std::mem::take(&mut values.addresses).into_iter().enumerate() {
             let Some(loss) = claims.loss(&id, &address) else {

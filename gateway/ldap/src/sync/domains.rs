@@ -22,7 +22,8 @@ pub(crate) struct Domains {
 
 impl Domains {
     pub(crate) async fn read(store: &StoreClient, exchange: &Exchange) -> Result<Self, StoreError> {
-        let (mut local, mut after) = (BTreeSet::new(), None);
+        let mut local = BTreeSet::new();
+        let mut after = None;
         loop {
             let page = match store.query_directory(DirectoryQuery::Domains(Page { after, rows_max: 1000 })).await? {
                 DirectoryAnswer::Domains(page) => page,

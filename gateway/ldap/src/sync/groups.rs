@@ -64,7 +64,9 @@ impl<'a> Groups<'a> {
         };
         let nested: HashMap<_, _> = known.inputs.mirror.all().filter(is_group).map(nested_in).collect();
         let below_of = |dn: &&'a Dn| {
-            let (mut below, mut seen, mut open) = (Vec::new(), HashSet::new(), vec![*dn]);
+            let mut below = Vec::new();
+            let mut seen = HashSet::new();
+            let mut open = vec![*dn];
             while let Some(dn) = open.pop() {
                 for group in nested.get(dn).into_iter().flatten().filter(|group| seen.insert(&group.dn)) {
                     below.push(*group);
@@ -82,7 +84,9 @@ impl<'a> Groups<'a> {
 
     /// The members of a list here; the error is the reason why one would be lost.
     pub(super) fn members(&self, list: &'a Entry) -> Result<Vec<Address>, String> {
-        let (mut members, mut seen, mut open) = (Vec::new(), HashSet::from([&list.dn]), vec![list]);
+        let mut members = Vec::new();
+        let mut seen = HashSet::from([&list.dn]);
+        let mut open = vec![list];
         while let Some(outer) = open.pop() {
             for dn in outer.references.members.iter().filter(|dn| seen.insert(*dn)) {
                 match self.known.target(dn) {
@@ -133,7 +137,8 @@ impl<'a> Groups<'a> {
 /// Whether each sender that `outer` accepts may also send to `inner`.
 fn has_no_further_rules(inner: &Entry, outer: &Entry) -> bool {
     let is_within = |some: &[Dn], all: &[Dn]| some.iter().all(|dn| all.contains(dn));
-    let (inner_dns, outer_dns) = (&inner.references, &outer.references);
+    let inner_dns = &inner.references;
+    let outer_dns = &outer.references;
     let permits_all = inner_dns.senders.is_empty()
         || !outer_dns.senders.is_empty() && is_within(&outer_dns.senders, &inner_dns.senders);
     (outer.is_internal_only || !inner.is_internal_only)

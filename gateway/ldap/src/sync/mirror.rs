@@ -109,7 +109,8 @@ impl Mirror {
     async fn try_read(servers: &Servers, reader: &mut Reader) -> Result<Self, LdapError> {
         // First, so that changes during the read are found afterwards.
         let position = Position::now(servers, reader).await?;
-        let (mapping, domain) = (&servers.source.mapping, root(servers, reader).to_owned());
+        let mapping = &servers.source.mapping;
+        let domain = root(servers, reader).to_owned();
         let mut reading =
             Reading { connection: &mut reader.connection, schema: &servers.schema, budget: Budget::LARGE };
         let entries = reading.entries(&mapping.base, servers.schema.filter.clone()).await?;

@@ -46,7 +46,8 @@ pub(crate) const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
 
 /// Synchronises a source whenever this gateway reaches it and gets its lease; never returns.
 pub(crate) async fn run(ldap: &Ldap, servers: &Servers) {
-    let (name, by) = (&servers.source.name, ldap.worker);
+    let name = &servers.source.name;
+    let by = ldap.worker;
     let mut updates = ldap.known.updates();
     loop {
         updates.borrow_and_update();

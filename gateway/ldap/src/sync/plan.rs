@@ -88,7 +88,8 @@ impl Inputs<'_> {
 
     /// Only the account of a deleted user is removed after the retention; one whose user still exists is disabled.
     fn deactivate(&self, stored: &StoredEntry, plan: &mut Plan) {
-        let (mut values, entry) = (retained(stored), self.mirror.get(&stored.id));
+        let mut values = retained(stored);
+        let entry = self.mirror.get(&stored.id);
         if let EntryKind::User(user) = &mut values.kind {
             user.state = if entry.is_some() { UserState::Disabled } else { UserState::Missing };
             user.is_on_exchange = self.has_route && entry.is_some_and(|entry| self.domains.is_on_exchange(entry));

@@ -57,7 +57,8 @@ impl Reading<'_> {
         filter: &Filter,
         ids: impl IntoIterator<Item = &'i EntryId>,
     ) -> Result<Vec<Entry>, LdapError> {
-        let (filters, mut found) = (ids.into_iter().map(|id| self.schema.by_id(id)).collect::<Vec<_>>(), Vec::new());
+        let filters = ids.into_iter().map(|id| self.schema.by_id(id)).collect::<Vec<_>>();
+        let mut found = Vec::new();
         for some in filters.chunks(NAMES_PER_SEARCH) {
             found.extend(self.entries(base, Filter::And(vec![filter.clone(), Filter::Or(some.to_vec())])).await?);
         }
@@ -101,7 +102,9 @@ impl Reading<'_> {
             let members = search.attributes.iter_mut().filter(|name| *name == self.schema.of(Field::Members));
             members.for_each(|name| *name = ranged(name, 0));
         }
-        let (mut all, mut incomplete, mut cookie) = (Vec::new(), Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut incomplete = Vec::new();
+        let mut cookie = Vec::new();
         loop {
             let page;
             (page, cookie) = self.connection.next_page((&search, None), cookie, &mut self.budget).await?;

@@ -89,7 +89,8 @@ impl<'a> Known<'a> {
     }
 
     fn target_without_values(&self, entry: &'a Entry) -> Target<'a> {
-        let (dn, domains) = (entry.dn.as_str(), self.inputs.domains);
+        let dn = entry.dn.as_str();
+        let domains = self.inputs.domains;
         if entry.recipient.is_unreadable {
             return Target::Unresolved(format!("the service account may not read all of {dn}"));
         }
@@ -126,7 +127,9 @@ impl<'a> Known<'a> {
 
     /// The recipients among these DNs and in the groups among them, at any depth.
     pub(super) fn leaves(&self, dns: &'a [Dn]) -> Leaves<'a> {
-        let (mut leaves, mut seen, mut open) = (Leaves::default(), HashSet::new(), Vec::from_iter(dns));
+        let mut leaves = Leaves::default();
+        let mut seen = HashSet::new();
+        let mut open = Vec::from_iter(dns);
         while let Some(dn) = open.pop() {
             if !seen.insert(dn) {
                 continue;
@@ -146,7 +149,9 @@ impl<'a> Known<'a> {
 
     /// The addresses with which these entries and their members send. With `keeps_lists`, a list stands for its members.
     pub(super) fn senders(&self, dns: &'a [Dn], keeps_lists: bool) -> Leaves<'a> {
-        let (mut senders, mut seen, mut open) = (Leaves::default(), HashSet::new(), Vec::from_iter(dns));
+        let mut senders = Leaves::default();
+        let mut seen = HashSet::new();
+        let mut open = Vec::from_iter(dns);
         while let Some(dn) = open.pop() {
             if !seen.insert(dn) {
                 continue;

@@ -32,7 +32,8 @@ pub(super) struct Wanted {
 /// What the entries with these values must have.
 pub(super) fn plan(inputs: &Inputs<'_>, values: &BTreeMap<EntryId, EntryValues>, existing: &Existing) -> Wanted {
     let known = Known::new(inputs, values, existing);
-    let (groups, mut wanted) = (Groups::new(&known), Wanted::default());
+    let groups = Groups::new(&known);
+    let mut wanted = Wanted::default();
     for (entry, values) in inputs.mirror.entries.values().filter_map(|entry| Some((entry, values.get(&entry.id)?))) {
         let mut of = Of { known: &known, entry, conflicts: Vec::new(), notes: Vec::new() };
         let (relations, is_here) = match &values.kind {
@@ -96,7 +97,8 @@ impl<'a> Of<'a> {
 
     /// As in Exchange, `altRecipient` outranks `ForwardingSmtpAddress`.
     fn forwarding(&self) -> Result<Option<Forwarding>, String> {
-        let (known, entry) = (self.known, self.entry);
+        let known = self.known;
+        let entry = self.entry;
         let to = match (entry.references.forward.first(), &entry.recipient.forward_address) {
             (Some(dn), _) => match known.target(dn) {
                 Target::Address(_, address) => vec![address],
@@ -131,7 +133,8 @@ impl<'a> Of<'a> {
 
     /// Exchange applies the permission of a delegate whose mailbox is there.
     fn delegates(&mut self) -> Vec<Address> {
-        let (delegates, mut here) = (self.known.leaves(&self.entry.references.delegates), Vec::new());
+        let delegates = self.known.leaves(&self.entry.references.delegates);
+        let mut here = Vec::new();
         self.notes.extend(delegates.unresolved.map(|reason| format!("a delegate is unresolved: {reason}")));
         for (delegate, address) in delegates.found {
             if self.known.values(delegate).is_some_and(|values| matches!(values.kind, EntryKind::User(_))) {

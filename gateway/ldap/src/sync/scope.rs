@@ -68,7 +68,8 @@ pub(super) struct Scope {
 impl Scope {
     pub(super) fn of(root: Dn, groups: Vec<Group>) -> Self {
         let mut groups: HashMap<_, _> = groups.into_iter().map(|group| (group.dn.clone(), group)).collect();
-        let (mut scope, mut open) = (Self::default(), vec![root]);
+        let mut scope = Self::default();
+        let mut open = vec![root];
         while let Some(dn) = open.pop() {
             scope.has_all_users |= ALL_USERS.iter().any(|start| dn.as_str().starts_with(start));
             let Some(group) = groups.remove(&dn) else { continue };

@@ -55,7 +55,8 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(super) fn new(ldap: &'a Ldap, servers: &'a Servers) -> Self {
-        let (updates, now) = (ldap.known.updates(), Instant::now());
+        let updates = ldap.known.updates();
+        let now = Instant::now();
         Self {
             ldap,
             servers,
@@ -70,7 +71,8 @@ impl<'a> Session<'a> {
 
     /// Returns when no server responds any more, so that a gateway that reaches one takes over.
     pub(super) async fn run(mut self, reader: Reader) {
-        let (notified, servers) = (Notify::new(), self.servers);
+        let notified = Notify::new();
+        let servers = self.servers;
         tokio::select! {
             () = changes::listen(servers, &notified) => {}
             () = self.work(reader, &notified) => {}
@@ -157,7 +159,8 @@ impl<'a> Session<'a> {
         let Some(mirror) = self.mirror.as_ref().filter(|_| update != Update::Unchanged || self.next_run <= now) else {
             return Ok(());
         };
-        let (store, source) = (&self.ldap.store, &self.servers.source);
+        let store = &self.ldap.store;
+        let source = &self.servers.source;
         let run = Run {
             store,
             source,
@@ -181,7 +184,8 @@ impl<'a> Session<'a> {
 
     /// Logs and stores the result of a run, unless it says nothing new.
     async fn finish(&self, state: &SourceState, mut report: SyncReport) -> Result<(), SourceFault> {
-        let (source, before) = (&self.servers.source.name, &state.report);
+        let source = &self.servers.source.name;
+        let before = &state.report;
         metric::synchronised(source, report.failure.is_some(), report.conflicts.len());
         [&mut report.changes, &mut report.conflicts, &mut report.notes].into_iter().for_each(shorten);
         if let Some(failure) = report.failure.as_ref().filter(|_| report.failure != before.failure) {

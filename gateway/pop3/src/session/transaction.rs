@@ -245,7 +245,9 @@ impl Transaction {
     /// an older release with other line ends; these have more bytes than LIST says. An error ends the session, since the client could not detect a truncated
     /// message otherwise.
     async fn send(&mut self, content: &dyn Content, mut top: Option<Top>) -> Result<(), Fault> {
-        let (mut stuffing, mut offset, mut out) = (Stuffing::default(), 0, Vec::new());
+        let mut stuffing = Stuffing::default();
+        let mut offset = 0;
+        let mut out = Vec::new();
         let mut line_endings = LineEndings::default();
         while offset < content.size_bytes() && !top.as_ref().is_some_and(Top::is_done) {
             let piece = match with_timeout(content.read(offset..offset + PIECE_BYTES)).await {

@@ -94,7 +94,8 @@ impl Update {
     }
 
     async fn expunge(&mut self, pieces: Vec<UidSet>) -> Result<usize, StoreError> {
-        let (mut steps, mut deleted) = (Steps::new(pieces), 0);
+        let mut steps = Steps::new(pieces);
+        let mut deleted = 0;
         loop {
             match self.pop3.client.step(self.place, &mut steps, |uids| self.command(uids)).await? {
                 Some(AccountReply::Expunged(gone)) => deleted += gone.len(),

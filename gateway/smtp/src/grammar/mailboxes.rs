@@ -87,7 +87,9 @@ fn strict(value: &[u8]) -> Result<Vec<Address>, MailboxError> {
 /// Splits at commas and semicolons outside angle brackets, and removes group names.
 fn items(tokens: &[Token]) -> Result<Vec<&[Token]>, MailboxError> {
     let mut items = Vec::new();
-    let (mut start, mut in_angle, mut in_group) = (0, false, false);
+    let mut start = 0;
+    let mut in_angle = false;
+    let mut in_group = false;
     for (at, token) in tokens.iter().enumerate() {
         match token {
             Token::Special(b'<') if in_angle => return Err(MailboxError::Address),
@@ -144,7 +146,8 @@ fn mailbox(item: &[Token]) -> Result<Address, MailboxError> {
 /// `local-part "@" domain`
 fn address(tokens: &[Token]) -> Result<Address, MailboxError> {
     let at = tokens.iter().position(|token| *token == Token::Special(b'@')).ok_or(MailboxError::Address)?;
-    let (local, domain) = (words(&tokens[..at])?, words(&tokens[at + 1..])?);
+    let local = words(&tokens[..at])?;
+    let domain = words(&tokens[at + 1..])?;
     if tokens[at + 1..].iter().any(|token| matches!(token, Token::Quoted(_))) {
         return Err(MailboxError::Address);
     }

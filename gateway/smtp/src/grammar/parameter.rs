@@ -299,7 +299,9 @@ fn notify(value: Option<&str>) -> Result<Notify, CommandError> {
     if value.eq_ignore_ascii_case("NEVER") {
         return Ok(Notify::Never);
     }
-    let (mut success, mut failure, mut delay) = (false, false, false);
+    let mut success = false;
+    let mut failure = false;
+    let mut delay = false;
     for word in value.split(',') {
         let flag = match word {
             w if w.eq_ignore_ascii_case("SUCCESS") => &mut success,

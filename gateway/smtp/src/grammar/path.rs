@@ -117,7 +117,8 @@ pub(super) const fn is_blank(c: char) -> bool {
 /// The text inside the angle brackets, or without brackets up to the next blank, and what follows.
 fn split(text: &str) -> Result<(&str, &str), PathError> {
     let inside = text.strip_prefix('<');
-    let (mut in_quotes, mut is_escaped) = (false, false);
+    let mut in_quotes = false;
+    let mut is_escaped = false;
     let path = inside.unwrap_or(text);
     for (at, c) in path.char_indices() {
         match c {

@@ -126,7 +126,8 @@ fn queued_copies(
             itself(address, outbound_queue, LOCAL_DESTINATION)
         }
         (Accepted::Local { onward, .. }, ..) => {
-            let (notify, targets) = (recipient.rcpt.notify, recipient.accepted.target_count());
+            let notify = recipient.rcpt.notify;
+            let targets = recipient.accepted.target_count();
             onward.iter().map(|onward| forwarded_copy(onward, onward.outbound(notify, original(), targets))).collect()
         }
         _ => Vec::new(),
@@ -228,7 +229,8 @@ impl RequestBuilder<'_> {
     }
 
     fn options(&self, first: &RemoteCopy, recipients: &[OutboundRecipient]) -> EnvelopeOptions {
-        let (mail, info) = (&self.envelope.mail, self.info);
+        let mail = &self.envelope.mail;
+        let info = self.info;
         let sender_needs_utf8 = matches!(&first.sender, ReversePath::Address(address) if address.needs_utf8());
         let address_needs_utf8 =
             sender_needs_utf8 || recipients.iter().any(|to| !to.is_local() && to.address.needs_utf8());

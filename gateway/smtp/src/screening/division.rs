@@ -67,7 +67,8 @@ impl Division {
 
     fn accept(&mut self, (position, recipient): (usize, &Recipient), rulings: &[Ruling], junk_folder: &str) {
         let action = |at: usize| rulings[at].otherwise.as_ref().map_or(Action::Deliver, |verdict| verdict.action);
-        let (mut marked, accounts) = (recipient.clone(), recipient.accepted.accounts());
+        let mut marked = recipient.clone();
+        let accounts = recipient.accepted.accounts();
         for (at, verdict) in
             rulings.iter().enumerate().filter_map(|(at, ruling)| Some((at, ruling.otherwise.as_ref()?)))
         {

@@ -56,7 +56,9 @@ impl Verdict {
 
     /// Its entry in the record of a message, without recipients.
     pub(crate) fn decision(&self) -> Decision {
-        let (check, result, policy) = (self.finding.check.clone(), self.finding.result.clone(), self.policy.to_owned());
+        let check = self.finding.check.clone();
+        let result = self.finding.result.clone();
+        let policy = self.policy.to_owned();
         Decision { action: self.action, check, result, policy, recipients: Vec::new(), count: 0 }
     }
 }

@@ -200,7 +200,8 @@ impl Screening<'_> {
     }
 
     async fn report_malware(&self, submitter: &Submitter, result: &str) {
-        let (peer, id) = (self.peer, self.commit.id);
+        let peer = self.peer;
+        let id = self.commit.id;
         tracing::warn!(mail = id, by = %submitter, %peer, result, "malware submitted");
         let notice = Notice {
             id: format!("malware {submitter} {peer} {}", clock::now().seconds() / 3600),
@@ -218,7 +219,8 @@ impl Screening<'_> {
     }
 
     fn record(&self, heading: &Heading, decisions: Vec<Decision>) -> Record {
-        let (trace_id, message_id) = (self.commit.id.to_owned(), heading.message_id.clone());
+        let trace_id = self.commit.id.to_owned();
+        let message_id = heading.message_id.clone();
         Record {
             trace_id,
             message_id,

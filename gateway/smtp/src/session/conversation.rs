@@ -338,7 +338,8 @@ impl Conversation {
             self.smtp.source_nat.check(&self.smtp.store, self.peer, &transaction.envelope.mail.sender).await;
         }
         let submitter = transaction.envelope.submitter.clone();
-        let (mail, is_exchange) = (&transaction.envelope.mail, self.is_exchange());
+        let mail = &transaction.envelope.mail;
+        let is_exchange = self.is_exchange();
         let mut admitted = self.smtp.recipients.admit(&rcpt, mail, submitter.as_deref(), is_exchange).await;
         if let (Ok(_), Some(submission), Some(submitter)) = (&admitted, &self.smtp.submission, &submitter)
             && let Err(reply) = submission.count_recipient(submitter)
@@ -395,7 +396,8 @@ impl Conversation {
         if matches!(reply.code(), 500..=504 | 553 | 555) {
             self.counts.errors += 1;
         }
-        let (settings, counts) = (&self.smtp.settings, &self.counts);
+        let settings = &self.smtp.settings;
+        let counts = &self.counts;
         if counts.errors > settings.errors_max {
             return Err(self.close_with(&Reply::new(421, (7, 0), "Error: too many errors")).await);
         }

@@ -191,7 +191,8 @@ impl Editor<'_> {
                 let held = self.commit.smtp.member_limit.reserve(&self.origin, accepted.target_count());
                 edited.envelope.held.extend(held.map_err(Obstacle::Temporary)?);
                 let submitter = original.submitter.as_deref();
-                let (recipients, mail) = (&self.commit.smtp.recipients, &edited.envelope.mail);
+                let recipients = &self.commit.smtp.recipients;
+                let mail = &edited.envelope.mail;
                 entry.rcpt.notify = recipients.allowed_notify(&entry.rcpt, mail, submitter, self.is_exchange).await;
             }
             edited
@@ -209,7 +210,8 @@ impl Editor<'_> {
     /// Resolves a recipient as RCPT would. The administrator's milter may also send received mail to an outside address,
     /// which the client may not: that copy is forwarded by the first recipient.
     async fn resolve_added(&self, original: &Envelope, rcpt: &RcptTo, mail: &MailFrom) -> Result<Accepted, Reply> {
-        let (recipients, submitter) = (&self.commit.smtp.recipients, original.submitter.as_deref());
+        let recipients = &self.commit.smtp.recipients;
+        let submitter = original.submitter.as_deref();
         if let (ForwardPath::Address(address), None) = (&rcpt.recipient, submitter) {
             let domain = self.commit.smtp.store.look_up(DirectoryQuery::Domain(address.domain().clone())).await;
             if matches!(domain.map_err(|error| store_error::of_store(&error))?, DirectoryAnswer::Domain(None))
@@ -273,6 +275,7 @@ fn forwarded_by_first(envelope: &Envelope, address: &Address) -> Option<Forwardi
     let of_account = first.accounts().first().map(|account| (&account.address, account.tenant, account.group));
     let (by, tenant, group) =
         of_account.or_else(|| first.onward().first().map(|one| (&one.by, one.tenant, one.group)))?;
-    let (address, by) = (address.clone(), by.clone());
+    let address = address.clone();
+    let by = by.clone();
     Some(ForwardingTarget { address, by, tenant, group, through_list: false, list_owner: None })
 }

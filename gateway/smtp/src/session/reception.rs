@@ -122,7 +122,8 @@ impl Conversation {
             return Err(self.close_with(reply).await);
         }
         let deadline = Instant::now() + settings.message_timeout;
-        let (mut left, mut progress) = (chunk.size_bytes, Progress::default());
+        let mut left = chunk.size_bytes;
+        let mut progress = Progress::default();
         while left > 0 {
             self.wait_for_data(deadline, &mut progress).await?;
             let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(self.io.buffered().len());
@@ -135,8 +136,10 @@ impl Conversation {
     async fn open(&mut self, transaction: &mut Transaction, scanner: ContentScanner) -> IncomingMessage {
         let id = securanet_gateway::store::client::request_id().to_string();
         let refusal = self.pass(&mut transaction.envelope, Stage::Data(id.clone())).await;
-        let (inspection, filtering) = (self.inspection(transaction, &id).await, transaction.envelope.filtering.take());
-        let (settings, envelope) = (&self.smtp.settings, &transaction.envelope);
+        let inspection = self.inspection(transaction, &id).await;
+        let filtering = transaction.envelope.filtering.take();
+        let settings = &self.smtp.settings;
+        let envelope = &transaction.envelope;
         let only = if let [only] = envelope.recipients.as_slice() { Some(&only.rcpt.recipient) } else { None };
         let at = clock::now();
         let submitter = envelope.submitter.as_ref();
@@ -264,9 +267,11 @@ impl Conversation {
     /// Commits a complete message, unless it is refused, and replies.
     async fn finish_message(&mut self, transaction: Transaction, incoming: IncomingMessage) -> Result<State, End> {
         let Transaction { client, envelope, .. } = transaction;
-        let (size_bytes, id) = (incoming.size_bytes(), incoming.id.clone());
+        let size_bytes = incoming.size_bytes();
+        let id = incoming.id.clone();
         let smtp = Arc::clone(&self.smtp);
-        let (mut received, commit) = (incoming.finish().await, Commit::new(&smtp, &id));
+        let mut received = incoming.finish().await;
+        let commit = Commit::new(&smtp, &id);
         let results = received.as_mut().ok().and_then(|received| received.report.results.take());
         let committed = match received {
             Ok(_) if self.is_revoked() => Committed { replies: commit.to_all(&envelope, revoked()), message_id: None },
@@ -409,7 +414,8 @@ async fn commit_message(
     received: ReceivedMessage,
 ) -> Committed {
     let ReceivedMessage { stored, eight_bit, eight_bit_header, is_redirected, report, edits, .. } = received;
-    let (id, fields) = (commit.id, &report.fields);
+    let id = commit.id;
+    let fields = &report.fields;
     let info = MessageInfo { id, eight_bit, eight_bit_header, is_redirected, fields, ..MessageInfo::default() };
     match commit.smtp.protection.as_deref() {
         Some(protection) => {

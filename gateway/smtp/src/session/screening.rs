@@ -26,7 +26,8 @@ impl Conversation {
     /// Checks a transaction that MAIL has begun; a refusal ends it.
     pub(super) async fn screen_mail(&mut self, state: State, reply: Reply) -> (State, Reply) {
         let State::Transaction(mut transaction) = state else { return (state, reply) };
-        let (envelope, helo) = (&mut transaction.envelope, transaction.client.name.as_str());
+        let envelope = &mut transaction.envelope;
+        let helo = transaction.client.name.as_str();
         envelope.filtering = self.smtp.filters.as_ref().and_then(|filters| {
             filters.begin(Opening {
                 listener: self.listener.name.clone(),
@@ -70,7 +71,8 @@ impl Conversation {
         admitted: Result<Accepted, Reply>,
     ) -> Result<Accepted, Reply> {
         if let (Some(filtering), Err(reply)) = (&mut envelope.filtering, &admitted) {
-            let (address, text) = (rcpt.recipient.to_string(), reply.text().to_owned());
+            let address = rcpt.recipient.to_string();
+            let text = reply.text().to_owned();
             filtering.note_refused(RefusedRecipient { address, status: reply.status(), text }).await;
         }
         let accepted = admitted.inspect_err(|reply| {

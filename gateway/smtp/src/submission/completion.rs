@@ -79,7 +79,8 @@ impl Completion {
 
     async fn additions(&self, facts: &Facts) -> Result<Result<Additions, Reply>, StoreError> {
         let redirect = Redirect::of(&self.submitter, &facts.resent_from).await?;
-        let (mut on_behalf, mut is_redirected) = (false, false);
+        let mut on_behalf = false;
+        let mut is_redirected = false;
         for author in &facts.from {
             let permission = self.submitter.right(author).await?;
             match permission {

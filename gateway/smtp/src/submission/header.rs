@@ -156,7 +156,9 @@ impl Header {
     /// The reply, if the author is ambiguous: two From fields, or an invalid address list.
     pub(crate) fn facts(&self) -> Result<Facts, Reply> {
         let mut facts = Facts { has_eight_bit: !self.bytes[..self.end].is_ascii(), ..Facts::default() };
-        let (mut froms, mut senders, mut is_resent) = (0, 0, false);
+        let mut froms = 0;
+        let mut senders = 0;
+        let mut is_resent = false;
         for field in self.fields() {
             let (name, value) = parse(field);
             let is_empty = value.trim_ascii().is_empty();

@@ -223,7 +223,8 @@ impl Connection {
         self.line(&mut response, LINE_BYTES_MAX).await?;
         // Only untagged responses have literals, and the text of a condition may end like one.
         let has_literals = response.strip_prefix(b"* ").is_some_and(|rest| condition(rest).is_none());
-        let (mut begin, mut line_bytes) = (0, response.len());
+        let mut begin = 0;
+        let mut line_bytes = response.len();
         loop {
             match literal_bytes(&response[begin..]).filter(|_| has_literals) {
                 None => return Ok(response),

@@ -61,7 +61,9 @@ impl Journal {
 
     fn read(&mut self, line: &str) -> Option<()> {
         let mut words = line.splitn(4, ' ');
-        let (kind, first, second) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let kind = words.next()?;
+        let first = words.next()?.parse().ok()?;
+        let second = words.next()?.parse().ok()?;
         let rest = words.next().unwrap_or_default().to_owned();
         if kind == "F" {
             self.enter(rest, (first, second));

@@ -158,7 +158,8 @@ impl Login {
     async fn authenticate(&self, connection: &mut Connection, offered: &[String]) -> Result<Condition, Failure> {
         let offers = |name: &str| offered.iter().any(|capability| capability == name);
         let initial = offers("SASL-IR");
-        let (user, secret) = (&self.user, &self.secret);
+        let user = &self.user;
+        let secret = &self.secret;
         match &self.method {
             Method::XOAuth2 => {
                 let text = format!("user={user}\x01auth=Bearer {secret}\x01\x01");

@@ -76,7 +76,8 @@ fn of_part(message: &[u8], part: &Part, budget: &mut usize) -> String {
     let body = &body[..body.len().min(*budget)];
     let part_type = PartType { subtype: &part.media_subtype, encoding: &part.encoding, parameters: &part.parameters };
     let mut reader = PartText::new(&part_type);
-    let (mut line, mut text) = (Line::default(), String::new());
+    let mut line = Line::default();
+    let mut text = String::new();
     for piece in body.chunks(PIECE_BYTES) {
         *budget -= piece.len();
         text.clear();

@@ -42,9 +42,11 @@ pub(crate) fn charge(tx: &mut Tx<'_>, account: AccountRef, before_bytes: u64, af
 
 /// Stores content.
 pub(crate) fn add(tx: &mut Tx<'_>, account: AccountRef, message: &NewMessage) -> Step<EmailId> {
-    let (keys, mut row) = (AccountKeys::new(tx.view().space(), account.id), row_of(&tx.view(), account)?);
+    let keys = AccountKeys::new(tx.view().space(), account.id);
+    let mut row = row_of(&tx.view(), account)?;
     row.last_email += 1;
-    let (id, blobs) = (EmailId::new(row.last_email), message.blobs.iter().map(|blob| blob.id).collect::<Vec<_>>());
+    let id = EmailId::new(row.last_email);
+    let blobs = message.blobs.iter().map(|blob| blob.id).collect::<Vec<_>>();
     tx.put_record(keys.state(), &row);
     tx.put_record(keys.email(Table::AttachedContent, id), &(message.size_bytes, &message.recipe));
     tx.put_record(keys.email(Table::EmailBlobs, id), &blobs);

@@ -78,7 +78,8 @@ impl<'c, 'b> Change<'c, 'b> {
 
     /// Begins with a row that the caller has read or created.
     pub(super) fn begin(tx: &'c mut Tx<'b>, stamp: UnixMillis, keys: AccountKeys, row: AccountRow) -> Self {
-        let (modseq, used_before) = (row.modseq.next(), row.used);
+        let modseq = row.modseq.next();
+        let used_before = row.used;
         Self { tx, stamp, keys, row, modseq, used_before, log: BTreeSet::new(), changed: false }
     }
 

@@ -63,7 +63,8 @@ fn progress_key(keys: AccountKeys, copy: u64) -> Key {
 
 /// Begins a copy, which will be completed.
 pub(super) fn begin(change: &mut Change<'_, '_>, from: MailboxId, uids: &UidSet, to: MailboxId) -> Step<AccountReply> {
-    let (source, target) = (Mailbox::open(change, from)?, Mailbox::open(change, to)?);
+    let source = Mailbox::open(change, from)?;
+    let target = Mailbox::open(change, to)?;
     // When source and target are the same mailbox, new copies must not be copied again.
     let uids = uids.below(source.counters.uid_next);
     let messages = uids.count().min(source.counters.messages);
@@ -99,7 +100,9 @@ fn reserved(view: &ReadView<'_>, keys: AccountKeys) -> Result<u64, EngineError> 
 /// Calls `show` with the progress of all copies whose keys have this prefix.
 fn each(view: &ReadView<'_>, of: &Key, mut show: impl FnMut(AccountId, u64, Progress)) -> Result<(), EngineError> {
     view.visit(&of.range(), Direction::Forward, |mut fields, value| {
-        let (account, copy, is_progress) = (AccountId::new(fields.u64()?), fields.u64()?, fields.u8()? == 1);
+        let account = AccountId::new(fields.u64()?);
+        let copy = fields.u64()?;
+        let is_progress = fields.u8()? == 1;
         if is_progress {
             show(account, copy, securanet_model::record::decode(value)?);
         }
@@ -109,7 +112,8 @@ fn each(view: &ReadView<'_>, of: &Key, mut show: impl FnMut(AccountId, u64, Prog
 
 /// Copies the next messages, at most `messages_max`. A finished copy returns no UIDs.
 pub(super) fn continue_copy(change: &mut Change<'_, '_>, copy: u64, messages_max: u32) -> Step<AccountReply> {
-    let (plan_key, progress_key) = (plan_key(change.keys, copy), progress_key(change.keys, copy));
+    let plan_key = plan_key(change.keys, copy);
+    let progress_key = progress_key(change.keys, copy);
     let plan: Option<Plan> = change.tx.get_record(&plan_key)?;
     let progress: Option<Progress> = change.tx.get_record(&progress_key)?;
     let (Some(plan), Some(progress)) = (plan, progress) else {

@@ -28,7 +28,8 @@ pub(super) fn copy_messages(
     uids: &UidSet,
     to: MailboxId,
 ) -> Step<AccountReply> {
-    let (_source, target) = (Mailbox::open(change, from)?, Mailbox::open(change, to)?);
+    let _source = Mailbox::open(change, from)?;
+    let target = Mailbox::open(change, to)?;
     let found = instances::all(&change.tx.view(), change.keys, from, uids)?;
     // In groups of the first level the leader checks the limit before it proposes the command, because replicas of the
     // first release apply it without a limit.

@@ -144,7 +144,8 @@ impl Counted<'_> {
 
     /// Expunged messages, with the rows that are deleted with their last instances.
     fn expunge(&mut self, mailbox: MailboxId, uids: &UidSet, deleted_only: bool) -> Result<(), EngineError> {
-        let (view, keys) = (self.view, self.keys);
+        let view = self.view;
+        let keys = self.keys;
         let mut read = 0_u64;
         instances::visit(&view, keys, mailbox, uids, |_, instance: Instance| {
             read += 1;

@@ -27,7 +27,9 @@ pub(super) struct Store<'c> {
 pub(super) fn store(change: &mut Change<'_, '_>, mailbox: MailboxId, store: &Store<'_>) -> Step<AccountReply> {
     let mut mailbox = Mailbox::open(change, mailbox)?;
     let mut keywords = Keywords::of(mailbox.id);
-    let (mut messages, mut modified, mut changed) = (Vec::new(), Vec::new(), false);
+    let mut messages = Vec::new();
+    let mut modified = Vec::new();
+    let mut changed = false;
     for (uid, before) in instances::all(&change.tx.view(), change.keys, mailbox.id, store.uids)? {
         if store.unchanged_since.is_some_and(|since| before.modseq > since) {
             modified.push(uid);

@@ -97,7 +97,8 @@ pub(super) fn visit(
     let mut flow = ControlFlow::Continue(());
     for &range in uids.ranges() {
         view.visit_records(&keys.instances(mailbox, range), Direction::Forward, |mut fields, instance| {
-            let (_account, _mailbox) = (fields.u64()?, fields.u32()?);
+            let _account = fields.u64()?;
+            let _mailbox = fields.u32()?;
             flow = each(Uid::new(fields.u32()?), instance)?;
             Ok(flow)
         })?;
@@ -146,7 +147,8 @@ pub(super) fn of_email(
 ) -> Result<Vec<(MailboxId, Uid)>, EngineError> {
     let mut found = Vec::new();
     view.visit(&keys.email(Table::EmailInstance, email).range(), Direction::Forward, |mut fields, _| {
-        let (_account, _email) = (fields.u64()?, fields.u64()?);
+        let _account = fields.u64()?;
+        let _email = fields.u64()?;
         found.push((MailboxId::new(fields.u32()?), Uid::new(fields.u32()?)));
         Ok(if found.len() < rows_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;

@@ -69,7 +69,8 @@ pub(super) fn remove(tx: &mut Tx<'_>, keys: AccountKeys, name: &MailboxName) {
 }
 
 fn parse(mut fields: Fields<'_>) -> Result<MailboxName, EngineError> {
-    let (_account, _folded) = (fields.u64()?, fields.text()?);
+    let _account = fields.u64()?;
+    let _folded = fields.text()?;
     text(fields.rest())
 }
 

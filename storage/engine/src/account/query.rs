@@ -116,7 +116,9 @@ fn changed_uids(
     let mut uids = Vec::new();
     let range = keys.after(Table::InstanceByModSeq, mailbox, since);
     view.visit(&range, Direction::Forward, |mut fields, _| {
-        let (_account, _mailbox, _modseq) = (fields.u64()?, fields.u32()?, fields.u64()?);
+        let _account = fields.u64()?;
+        let _mailbox = fields.u32()?;
+        let _modseq = fields.u64()?;
         uids.push(Uid::new(fields.u32()?));
         Ok(ControlFlow::Continue(()))
     })?;

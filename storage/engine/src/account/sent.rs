@@ -97,7 +97,8 @@ fn with_special_use(change: &Change<'_, '_>) -> Result<Option<MailboxId>, Engine
     }
     let all = change.keys.table(Table::Mailbox).range();
     change.tx.view().visit_records(&all, Direction::Forward, |mut fields, row: MailboxRow| {
-        let (_account, mailbox) = (fields.u64()?, fields.u32()?);
+        let _account = fields.u64()?;
+        let mailbox = fields.u32()?;
         if row.special_use != Some(SpecialUse::Sent) {
             return Ok(ControlFlow::Continue(()));
         }

@@ -41,7 +41,8 @@ fn trim(change: &mut Change<'_, '_>, mailbox: &mut Mailbox) -> Result<(), Engine
     // Starting after the horizon skips storage tombstones of rows that were deleted before.
     let range = change.keys.after(Table::Tombstones, mailbox.id, counters.horizon);
     change.tx.view().visit_records(&range, Direction::Forward, |mut fields, uids: UidSet| {
-        let (_account, _mailbox) = (fields.u64()?, fields.u32()?);
+        let _account = fields.u64()?;
+        let _mailbox = fields.u32()?;
         counters.horizon = ModSeq::new(fields.u64()?);
         counters.tombstones = counters.tombstones.saturating_sub(uids.count());
         gone.push(counters.horizon);

@@ -82,7 +82,8 @@ pub(super) fn put(change: &mut Change<'_, '_>, name: &str, is_new: bool, texts: 
 }
 
 pub(super) fn delete(change: &mut Change<'_, '_>, name: &str) -> Step<BookReply> {
-    let (keys, mut photos) = (change.keys, Vec::new());
+    let keys = change.keys;
+    let mut photos = Vec::new();
     let row = keys.book_row(&change.tx.view(), name)?.ok_or(BookRefusal::NoBook)?;
     let range = keys.in_book(Kind::Change, row.id).range();
     change.tx.view().visit_records(&range, Direction::Forward, |_, last: CardChange| {

@@ -116,7 +116,8 @@ fn remove(change: &mut Change<'_, '_>, row: &mut BookRow, last: &CardChange) -> 
 }
 
 fn drop_oldest_tombstone(change: &mut Change<'_, '_>, row: &mut BookRow) -> Result<(), EngineError> {
-    let (view, range) = (change.tx.view(), change.keys.in_book(Kind::Tombstone, row.id).range());
+    let view = change.tx.view();
+    let range = change.keys.in_book(Kind::Tombstone, row.id).range();
     let Some((_, name)) = view.scan(&range, Direction::Forward, 1)?.pop() else { return Ok(()) };
     let Some(oldest) = change.keys.last_change(&view, row.id, record::decode(&name)?)? else { return Ok(()) };
     row.book.horizon = row.book.horizon.max(oldest.number);

@@ -137,7 +137,8 @@ pub(crate) fn answer(view: &ReadView<'_>, owner: Owner, query: &BookQuery) -> Re
 
 fn changes(view: &ReadView<'_>, keys: Keys, book: &str, after: u64) -> Step<BookAnswer> {
     let row = keys.book_row(view, book)?.ok_or(BookRefusal::NoBook)?;
-    let (mut changes, mut size_bytes) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut size_bytes = 0;
     let range = keys.in_book(Kind::Change, row.id).range().after(&keys.change(row.id, after));
     view.visit(&range, Direction::Forward, |_, value| {
         size_bytes += value.len();

@@ -98,7 +98,8 @@ struct Above {
 impl Above {
     fn of(view: &ReadView<'_>, address: &Address) -> Result<Self, Failure> {
         let mut depths: BTreeMap<String, usize> = BTreeMap::new();
-        let (mut lists, mut forwarding) = (BTreeMap::new(), BTreeMap::new());
+        let mut lists = BTreeMap::new();
+        let mut forwarding = BTreeMap::new();
         let mut level = vec![address.clone()];
         let mut depth = 0;
         // The caller refuses a level deeper than the limit, so the search can end there.

@@ -107,7 +107,8 @@ fn enrol(
 ) -> Outcome {
     let secret = tx.get_record::<EnrolmentSecret>(&secret_key(tx, secret))?.filter(|secret| !secret.revoked);
     let secret = secret.ok_or_else(|| invalid("the enrolment secret is unknown or revoked"))?;
-    let (all, state) = (nodes::all(&tx.view())?, state(&tx.view())?);
+    let all = nodes::all(&tx.view())?;
+    let state = state(&tx.view())?;
     check_scope(&secret.scope, facts, &all)?;
     let before = all.iter().find(|node| node.facts.name == facts.name);
     if let Some(before) = before {

@@ -118,7 +118,8 @@ fn row_key(view: &ReadView<'_>, scope: Scope, key: &str) -> Key {
 
 pub(super) fn parse(mut fields: Fields<'_>) -> Result<(Scope, String), EngineError> {
     let damaged = || EngineError::Inconsistent("a policy's key is damaged".to_owned());
-    let (kind, id) = (fields.u8()?, fields.u64()?);
+    let kind = fields.u8()?;
+    let id = fields.u64()?;
     let scope = match kind {
         0 => Scope::Cluster,
         1 => Scope::Domain(DomainId::new(u32::try_from(id).map_err(|_| damaged())?)),

@@ -322,7 +322,8 @@ impl<'a> Walk<'a> {
 
     /// An alias or a list as forwarder. It has no shard of its own, so a hash of its address chooses one.
     fn sender(&self, address: &Address) -> Result<Option<Sender>, EngineError> {
-        let (domain, cluster) = (domains::get(self.view, address.domain())?, cluster::get(self.view)?);
+        let domain = domains::get(self.view, address.domain())?;
+        let cluster = cluster::get(self.view)?;
         let (Some(domain), Some(cluster)) = (domain, cluster) else { return Ok(None) };
         // FNV-1a: the same on each replica and in each release.
         let hash = address

@@ -59,7 +59,8 @@ pub(super) fn put(tx: &mut Tx<'_>, clock: UnixMillis, policy: &StsPolicyRow) -> 
 }
 
 fn add(tx: &mut Tx<'_>, policy: &StsPolicyRow) -> Result<(), EngineError> {
-    let (row, end) = (row(&tx.view(), &policy.domain), end(&tx.view(), policy));
+    let row = row(&tx.view(), &policy.domain);
+    let end = end(&tx.view(), policy);
     tx.put_record(row, policy);
     tx.put(end, Vec::new());
     let (rows, bytes) = counted(&tx.view())?;
@@ -68,7 +69,8 @@ fn add(tx: &mut Tx<'_>, policy: &StsPolicyRow) -> Result<(), EngineError> {
 }
 
 fn remove(tx: &mut Tx<'_>, policy: &StsPolicyRow) -> Result<(), EngineError> {
-    let (row, end) = (row(&tx.view(), &policy.domain), end(&tx.view(), policy));
+    let row = row(&tx.view(), &policy.domain);
+    let end = end(&tx.view(), policy);
     tx.delete(row);
     tx.delete(end);
     let (rows, bytes) = counted(&tx.view())?;

@@ -198,7 +198,8 @@ fn must_exist(tx: &Tx<'_>, day: u32, domain: &DomainName) -> Result<TlsReport, s
 }
 
 fn put(tx: &mut Tx<'_>, before: Option<&TlsReport>, report: &TlsReport) {
-    let (day, domain) = (report.counts.day, &report.counts.domain);
+    let day = report.counts.day;
+    let domain = &report.counts.domain;
     if let Some(due) = before.and_then(|before| before.due) {
         tx.delete(due_row(&tx.view(), due, day, domain));
     }
@@ -219,7 +220,8 @@ fn forget(tx: &mut Tx<'_>, today: u32) -> Result<(), EngineError> {
         Ok(if more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     for report in old {
-        let (day, domain) = (report.counts.day, &report.counts.domain);
+        let day = report.counts.day;
+        let domain = &report.counts.domain;
         if let Some(due) = report.due {
             tx.delete(due_row(&tx.view(), due, day, domain));
         }

@@ -44,7 +44,9 @@ pub(super) fn page(
 fn recipient(view: &ReadView<'_>, key: HeldKey, row: Held) -> Result<HeldRecipient, EngineError> {
     let item: Option<Item> = view.get_record(&view.key(Table::QueueItem).u64(key.item))?;
     let item = item.ok_or_else(|| inconsistent("a held recipient has no item"))?;
-    let (refusal, since, queued) = (row.refusal, row.since, item.queued);
+    let refusal = row.refusal;
+    let since = row.since;
+    let queued = item.queued;
     Ok(HeldRecipient { key, refusal, since, queued, sender: item.sender, size_bytes: item.message.size_bytes })
 }
 
@@ -108,6 +110,8 @@ fn row_key(view: &ReadView<'_>, key: &HeldKey) -> Key {
 }
 
 fn key_of(mut fields: Fields<'_>, account: AccountId) -> Result<HeldKey, EngineError> {
-    let (item, target, position) = (fields.u64()?, GroupId::new(fields.u32()?), fields.u32()?);
+    let item = fields.u64()?;
+    let target = GroupId::new(fields.u32()?);
+    let position = fields.u32()?;
     Ok(HeldKey { item, target, position, account })
 }

@@ -77,7 +77,8 @@ fn record(tx: &mut Tx<'_>, clock: UnixMillis, records: &[Record]) -> Result<(), 
 }
 
 fn records(view: &ReadView<'_>, id: &str) -> Result<Vec<Record>, EngineError> {
-    let (prefix, mut ids) = (format!("{id}\0"), vec![id.to_ascii_lowercase()]);
+    let prefix = format!("{id}\0");
+    let mut ids = vec![id.to_ascii_lowercase()];
     BY_MESSAGE_ID.visit(view, prefix.as_bytes(), |key, trace_id: String| {
         let matches = key.starts_with(prefix.as_bytes());
         ids.extend(matches.then_some(trace_id));

@@ -62,7 +62,8 @@ pub(super) fn add(
 
 /// Deletes a message and returns its copies.
 pub(super) fn take(tx: &mut Tx<'_>, id: u64) -> Result<Option<Copies>, EngineError> {
-    let (key, message) = (copies_key(&tx.view(), id), MESSAGES.get(&tx.view(), &id.to_be_bytes())?);
+    let key = copies_key(&tx.view(), id);
+    let message = MESSAGES.get(&tx.view(), &id.to_be_bytes())?;
     let (Some(copies), Some(message)) = (tx.get_record::<Copies>(&key)?, message) else { return Ok(None) };
     let size_bytes = size_bytes(&tx.view())?.saturating_sub(charge(&message));
     tx.put_record(tx.key(Table::Quarantine), &size_bytes);
@@ -76,7 +77,9 @@ pub(super) fn take(tx: &mut Tx<'_>, id: u64) -> Result<Option<Copies>, EngineErr
 pub(super) fn release(tx: &mut Tx<'_>, clock: UnixMillis, id: u64) -> Result<ScreeningReply, EngineError> {
     let Some(copies) = take(tx, id)? else { return Ok(ScreeningReply::NotFound) };
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let (mut items, accounts, mut recipients) = (Vec::new(), count(accounts(&copies).count()), 0);
+    let mut items = Vec::new();
+    let accounts = count(accounts(&copies).count());
+    let mut recipients = 0;
     for Acceptance { fan_out, outbound } in copies.acceptances {
         for fan_out in fan_out {
             let Some(item) = enqueue(tx, clock, fan_out)? else { return Ok(ScreeningReply::Full) };
@@ -122,7 +125,8 @@ pub(super) fn announce(
 }
 
 pub(super) fn due(view: &ReadView<'_>, now: UnixMillis) -> Result<ScreeningAnswer, EngineError> {
-    let (mut notices, mut first) = (Vec::new(), 0_u64);
+    let mut notices = Vec::new();
+    let mut first = 0_u64;
     while let Some(account) = next_account(view, first)?.filter(|_| notices.len() < NOTICES_MAX) {
         first = account.get().saturating_add(1);
         if is_due(view, account, now)? {

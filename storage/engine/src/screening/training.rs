@@ -28,7 +28,8 @@ pub(crate) fn add(
     (account, is_spam): (AccountRef, bool),
     emails: impl Iterator<Item = EmailId>,
 ) -> Result<(), EngineError> {
-    let (today, day_key) = (clock.get() / DAY_MILLIS, account.id.get().to_be_bytes());
+    let today = clock.get() / DAY_MILLIS;
+    let day_key = account.id.get().to_be_bytes();
     let before = DAYS.get(&tx.view(), &day_key)?.filter(|(day, _)| *day == today).map_or(0, |(_, jobs)| jobs);
     let mut jobs = before;
     for (_, email) in (before..TRAINING_PER_DAY_MAX).zip(emails) {

@@ -75,7 +75,8 @@ mod tests {
         let (begun, begins) = channel();
         let others: Vec<_> = (0..3)
             .map(|number| {
-                let (path, begun) = (directory.path().join(number.to_string()), begun.clone());
+                let path = directory.path().join(number.to_string());
+                let begun = begun.clone();
                 let (release, released) = channel();
                 (release, thread::spawn(move || compact_until_released(&path, begun, released)))
             })

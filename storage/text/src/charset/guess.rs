@@ -57,7 +57,8 @@ impl Undecided {
     }
 
     fn decide(&self) -> State {
-        let (mut valid, mut invalid) = (0, 0);
+        let mut valid = 0;
+        let mut invalid = 0;
         for chunk in self.held.utf8_chunks() {
             valid += chunk.valid().chars().filter(|c| !c.is_ascii()).count();
             invalid += usize::from(!chunk.invalid().is_empty());

@@ -29,7 +29,8 @@ pub fn read(header: &Header<'_>, allowance: &mut Allowance) -> Envelope {
         let list = addresses(header.first(name), allowance);
         if list.is_empty() { copy(&from, allowance) } else { list }
     };
-    let (sender, reply_to) = (or_from(Name::Sender), or_from(Name::ReplyTo));
+    let sender = or_from(Name::Sender);
+    let reply_to = or_from(Name::ReplyTo);
     Envelope {
         date,
         subject,

@@ -66,7 +66,8 @@ impl Addresses {
         }
         let name = self.names.lock().entry(address.into()).or_default().clone();
         if name.send_if_modified(Name::begin_lookup) {
-            let (name, found) = (name.clone(), (self.lookup)(address.into()));
+            let name = name.clone();
+            let found = (self.lookup)(address.into());
             tokio::spawn(async move {
                 let found = found.await;
                 name.send_modify(|name| name.end_lookup(found));

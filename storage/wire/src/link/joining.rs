@@ -60,7 +60,8 @@ async fn connect(address: &str, authority: Option<[u8; 32]>) -> Result<Channel, 
     let config = Arc::new(config);
     let dialled = Arc::<str>::from(address);
     let connector = tower::service_fn(move |_| {
-        let (config, address) = (config.clone(), dialled.clone());
+        let config = config.clone();
+        let address = dialled.clone();
         async move { handshake(config, &address, &Addresses::default()).await.map(TokioIo::new) }
     });
     let endpoint = level::announce(Endpoint::from_static("http://node.securanet.internal")).timeout(REQUEST_TIMEOUT);

@@ -157,7 +157,8 @@ async fn serve_until(
     // Connections are handed over one at a time, and the receiver awaits nothing, so more than a few never wait.
     let (nodes, node_connections) = mpsc::channel::<io::Result<Connection<PeerInfo>>>(16);
     let (joining, joining_connections) = mpsc::channel::<io::Result<Connection<()>>>(16);
-    let (admits, requires) = (served.admits.clone(), served.requires);
+    let admits = served.admits.clone();
+    let requires = served.requires;
     let acceptor = Acceptor {
         credentials,
         nodes,
@@ -202,7 +203,8 @@ fn admitted(admits: &AdmissionCheck, requires: &RequiredLevel, request: Request<
     let peer = request.extensions().get::<PeerInfo>();
     let peer = peer.ok_or_else(|| Status::unauthenticated("request without a node identity"))?;
     admits(&peer.identity).map_err(Status::permission_denied)?;
-    let (known, required) = (level_of(&request), requires());
+    let known = level_of(&request);
+    let required = requires();
     if known < required {
         return Err(Status::failed_precondition(format!(
             "cluster is at level {required}, but the release on node {} only knows level {known}: upgrade that node",

@@ -114,7 +114,8 @@ pub struct LastAppends(HashMap<GroupId, Append>);
 
 impl LastAppends {
     fn shorten(&mut self, append: Append) -> proto::Append {
-        let (session, group) = (append.session, append.group);
+        let session = append.session;
+        let group = append.group;
         if !append.entries.is_empty() {
             self.0.remove(&group);
             return append_to_wire(append);

@@ -69,14 +69,16 @@ impl Packer {
         if frame.encoded_len() <= PLAIN_BYTES_MAX {
             return Ok(frame);
         }
-        let (hello, mut contents) = (frame.hello.take(), Vec::new());
+        let hello = frame.hello.take();
+        let mut contents = Vec::new();
         rows(&mut frame).for_each(|row| *row = open(row, &mut contents));
         let packed = self.shrink(&frame.encode_to_vec())?.into();
         Ok(proto::AppendFrame { hello, packed, contents, ..Default::default() })
     }
 
     fn shrink(&mut self, frame: &[u8]) -> io::Result<Vec<u8>> {
-        let (mut packed, mut step) = (Vec::with_capacity(frame.len() / 2 + 64), [0; STEP_BYTES]);
+        let mut packed = Vec::with_capacity(frame.len() / 2 + 64);
+        let mut step = [0; STEP_BYTES];
         let mut input = InBuffer::around(frame);
         while input.pos() < frame.len() {
             let mut output = OutBuffer::around(&mut step[..]);
@@ -145,10 +147,12 @@ impl Unpacker {
     }
 
     fn expand(&mut self, packed: &[u8]) -> Result<Vec<u8>, WireError> {
-        let (mut unpacked, mut step) = (Vec::new(), [0; STEP_BYTES]);
+        let mut unpacked = Vec::new();
+        let mut step = [0; STEP_BYTES];
         let mut input = InBuffer::around(packed);
         loop {
-            let (before, mut output) = (input.pos(), OutBuffer::around(&mut step[..]));
+            let before = input.pos();
+            let mut output = OutBuffer::around(&mut step[..]);
             let ran = self.0.run(&mut input, &mut output);
             ran.map_err(|_| WireError::Field("packed: it does not unpack"))?;
             let got = output.as_slice();

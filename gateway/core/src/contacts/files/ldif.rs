@@ -49,7 +49,8 @@ pub fn write(contacts: impl Iterator<Item = Contact>) -> String {
 }
 
 pub(super) fn read(text: &str) -> Result<Cards, FileError> {
-    let (mut cards, mut number) = (Cards::default(), 1);
+    let mut cards = Cards::default();
+    let mut number = 1;
     // The entry so far, with the number of its first line.
     let mut entry: Option<(Contact, usize)> = None;
     for (_, folded) in vcard::lines(text) {

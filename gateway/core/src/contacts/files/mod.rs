@@ -71,7 +71,9 @@ fn decode(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 fn read_vcards(text: &str) -> Cards {
-    let (mut cards, mut start, mut count) = (Cards::default(), 0, 0);
+    let mut cards = Cards::default();
+    let mut start = 0;
+    let mut count = 0;
     for (offset, line) in vcard::lines(text) {
         let end = offset + line.len();
         if !line.trim().eq_ignore_ascii_case("END:VCARD") && end < text.len() {

@@ -83,7 +83,8 @@ impl RemoteStore {
         link: &Link,
         addresses: &[String],
     ) -> Result<(Arc<Self>, impl Future<Output = ()> + Send + use<>), LinkError> {
-        let (stores, topics) = (Arc::<Stores>::default(), Arc::new(Topics::new()));
+        let stores = Arc::<Stores>::default();
+        let topics = Arc::new(Topics::new());
         let transfers = Transfers::default();
         let store = Arc::new(Self { link: link.clone(), stores: stores.clone(), topics: topics.clone(), transfers });
         store.set_stores(addresses)?;
@@ -254,7 +255,9 @@ impl Store for RemoteStore {
             // A request after its deadline is sent too: the group returns the result of an earlier attempt.
             let longest = Duration::from_millis(limits::REQUEST_DEADLINE_MILLIS_MAX);
             let patience = until(request.deadline, clock::now()).clamp(Duration::from_secs(1), longest);
-            let (group, deadline, request) = (request.group, request.deadline, Arc::new(request));
+            let group = request.group;
+            let deadline = request.deadline;
+            let request = Arc::new(request);
             tokio::select! {
                 done = self.stores.ask(group, patience, |node| execute_at(node, request.clone(), patience)) => done,
                 () = clock_set(deadline, patience) => Err(StoreError::Unavailable(

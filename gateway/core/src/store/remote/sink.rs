@@ -98,7 +98,8 @@ impl RemoteSink {
 
     /// Sends a step, or returns why the store accepts no more data.
     async fn send(&mut self, step: PutStep) -> Result<(), StoreError> {
-        let (frames, address) = (self.frames.clone(), self.node.address().to_owned());
+        let frames = self.frames.clone();
+        let address = self.node.address().to_owned();
         let sent = timeout(WRITE_PATIENCE, async {
             tokio::select! {
                 biased;

@@ -34,7 +34,10 @@ impl StsPolicy {
     #[must_use]
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= POLICY_BYTES_MAX)?;
-        let (mut version, mut mode, mut max_age, mut mx) = (None, None, None, Vec::new());
+        let mut version = None;
+        let mut mode = None;
+        let mut max_age = None;
+        let mut mx = Vec::new();
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             let (name, value) = line.split_once(':')?;
             let value = value.trim();

@@ -100,7 +100,8 @@ impl Sts {
         {
             return known.map(|known| known.policy);
         }
-        let (dns, reach) = (dns.clone(), reach.clone());
+        let dns = dns.clone();
+        let reach = reach.clone();
         let wanted = Wanted { dns, domain: domain.to_owned(), id, reach, subject };
         let Some(known) = known else { return self.policies.fetch(wanted).await };
         let policies = self.policies.clone();

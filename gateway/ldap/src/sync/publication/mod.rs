@@ -50,7 +50,9 @@ async fn wanted_in(books: &AddressBooks, source: &Source, unit: String) -> Resul
 
 async fn read_unit(reader: &mut Reader, unit: &str) -> Result<Vec<RawEntry>, LdapError> {
     let search = Search::below(unit, Filter::any(), &[&ATTRIBUTES[..], &["cn", MARK_ATTRIBUTE]].concat());
-    let (mut entries, mut cookie, mut budget) = (Vec::new(), Vec::new(), Budget::LARGE);
+    let mut entries = Vec::new();
+    let mut cookie = Vec::new();
+    let mut budget = Budget::LARGE;
     loop {
         let page;
         (page, cookie) = reader.connection.next_page((&search, None), cookie, &mut budget).await?;
@@ -77,8 +79,8 @@ async fn plan(servers: &Servers, reader: &mut Reader, mirror: &Mirror, wanted: &
 /// What a publication in this OU would do now.
 pub(crate) async fn dry_run(books: &AddressBooks, servers: &Servers, unit: &str) -> Result<Publication, SourceFault> {
     books.check_level(BookOwner::Company).map_err(store_fault)?;
-    let (mut reader, wanted) =
-        (servers.open().await?, wanted_in(books, &servers.source, unit.to_owned()).await.map_err(store_fault)?);
+    let mut reader = servers.open().await?;
+    let wanted = wanted_in(books, &servers.source, unit.to_owned()).await.map_err(store_fault)?;
     let mirror = Mirror::read(servers, &mut reader).await?;
     let Plan { updates, conflicts, refusal } = plan(servers, &mut reader, &mirror, &wanted).await?;
     let ldif = updates.iter().map(|(update, _)| update.to_ldif()).collect();

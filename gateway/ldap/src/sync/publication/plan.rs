@@ -106,7 +106,8 @@ impl Wanted {
         let mut people: Vec<_> =
             entries.iter().filter_map(|entry| Some((entry.account?, entry, contact_of(entry)?))).collect();
         people.sort_unstable_by_key(|(account, ..)| *account);
-        let (mut contacts, mut names) = (BTreeMap::new(), HashSet::new());
+        let mut contacts = BTreeMap::new();
+        let mut names = HashSet::new();
         for (account, entry, contact) in people {
             let mut name = shorten(contact.get(Field::Name), CHARACTERS_MAX);
             // The oldest account keeps a name that several have.
@@ -186,7 +187,8 @@ fn change(entry: &RawEntry, contact: &MailContact) -> Vec<(Update, String)> {
     replaced.retain(|(name, values)| {
         entry.texts(name).collect::<BTreeSet<_>>() != values.iter().map(String::as_str).collect()
     });
-    let (main, names) = (&contact.addresses[0], replaced.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "));
+    let main = &contact.addresses[0];
+    let names = replaced.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let replace = (!replaced.is_empty())
         .then(|| (Update::Replace(entry.dn.clone(), replaced), format!("change {names} of contact for {main}")));
     let rename = (entry.texts("cn").next() != Some(&contact.name)).then(|| {

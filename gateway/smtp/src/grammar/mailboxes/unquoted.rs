@@ -27,7 +27,8 @@ impl Mailbox<'_> {
 /// Finds the addresses in angle brackets; what is before each is its name. Commas or semicolons separate the mailboxes.
 pub(super) fn parse(value: &[u8]) -> Result<Vec<Mailbox<'_>>, MailboxError> {
     let mut found: Vec<Mailbox<'_>> = Vec::new();
-    let (mut start, mut open) = (0, None);
+    let mut start = 0;
+    let mut open = None;
     for at in memchr::memchr2_iter(b'<', b'>', value) {
         if value[at] == b'<' {
             open = Some(at);

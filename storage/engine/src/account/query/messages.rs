@@ -59,9 +59,11 @@ fn look_up(view: &ReadView<'_>, keys: AccountKeys, run: &[(Uid, Instance)], each
 fn scan(view: &ReadView<'_>, keys: AccountKeys, run: &[(Uid, Instance)], each: EachRow<'_>) -> Flow {
     let key = |at: usize| keys.email(Table::Email, run[at].1.email);
     let range = KeyRange { start: key(0).into(), end: key(run.len() - 1).range().end };
-    let (mut rest, mut flow) = (run.iter().peekable(), ControlFlow::Continue(()));
+    let mut rest = run.iter().peekable();
+    let mut flow = ControlFlow::Continue(());
     view.visit(&range, Direction::Forward, |mut fields, row| {
-        let (_account, email) = (fields.u64()?, fields.u64()?);
+        let _account = fields.u64()?;
+        let email = fields.u64()?;
         if let Some(instance) = rest.next_if(|(_, instance)| instance.email.get() == email) {
             flow = each(instance, row)?;
         }

@@ -69,7 +69,8 @@ pub(super) fn answer(view: &ReadView<'_>, keys: AccountKeys, query: &PageQuery) 
             Ok(AccountAnswer::States(states))
         }
         PageQuery::Messages { mailbox, uids, with_summary } => {
-            let (mut page, mut batch) = (Vec::new(), Vec::new());
+            let mut page = Vec::new();
+            let mut batch = Vec::new();
             let mut add = |batch: Vec<(Uid, Instance)>| {
                 messages::visit(view, keys, &batch, *with_summary, |message| {
                     size.add_message(&message);
@@ -112,7 +113,9 @@ fn changes(view: &ReadView<'_>, keys: AccountKeys, mailbox: MailboxId, since: Mo
     let mut size = Size::default();
     let range = keys.after(Table::InstanceByModSeq, mailbox, since);
     view.visit(&range, Direction::Forward, |mut fields, _| {
-        let (_account, _mailbox, _modseq) = (fields.u64()?, fields.u32()?, fields.u64()?);
+        let _account = fields.u64()?;
+        let _mailbox = fields.u32()?;
+        let _modseq = fields.u64()?;
         let uid = Uid::new(fields.u32()?);
         let instance = view.get_record(&keys.instance(mailbox, uid))?;
         let state = state(uid, instance.ok_or_else(|| no_instance(keys, mailbox, uid))?);

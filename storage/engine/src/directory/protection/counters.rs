@@ -36,7 +36,8 @@ pub(super) fn add(tx: &mut Tx<'_>, clock: UnixMillis, batch: &Batch) -> Result<(
         return Ok(());
     }
     for (counter, amount) in &batch.counts {
-        let (rows, key) = (of_feed(counter.feed()), record::encode(counter));
+        let rows = of_feed(counter.feed());
+        let key = record::encode(counter);
         let mut window = rows.get(&tx.view(), &key)?.map(|(_, window)| window).unwrap_or_default();
         window.add(counter, clock, *amount);
         rows.put(tx, clock, &key, &(counter.clone(), window))?;
@@ -52,7 +53,8 @@ pub(super) fn add(tx: &mut Tx<'_>, clock: UnixMillis, batch: &Batch) -> Result<(
 
 /// Sets a counter to 0.
 pub(super) fn reset(tx: &mut Tx<'_>, clock: UnixMillis, counter: Counter) -> Result<(), EngineError> {
-    let (rows, key) = (of_feed(counter.feed()), record::encode(&counter));
+    let rows = of_feed(counter.feed());
+    let key = record::encode(&counter);
     match rows.get(&tx.view(), &key)? {
         Some(_) => rows.put(tx, clock, &key, &(counter, Window::default())),
         None => Ok(()),

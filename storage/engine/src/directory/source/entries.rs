@@ -235,9 +235,11 @@ pub(super) fn page(
         Some(after) => all.after(&rows::of_entry(view, source, after)),
         None => all,
     };
-    let (mut page, mut size_bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut size_bytes = 0;
     view.visit_records(&range, Direction::Forward, |mut fields, row: EntryRow| {
-        let (_kind, _source) = (fields.u8()?, fields.text()?);
+        let _kind = fields.u8()?;
+        let _source = fields.text()?;
         let id = EntryId::new(fields.rest());
         let entry = stored(view, id.ok_or_else(|| EngineError::Inconsistent("an entry has no id".to_owned()))?, row)?;
         size_bytes += record::encode(&entry).len();

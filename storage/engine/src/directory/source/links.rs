@@ -48,7 +48,8 @@ pub(super) fn link(
     login_names: &[String],
 ) -> Result<(), Failure> {
     sources::must_exist(&tx.view(), source)?;
-    let (account, login_names) = (accounts::must_exist(tx, id)?, login_names.to_vec());
+    let account = accounts::must_exist(tx, id)?;
+    let login_names = login_names.to_vec();
     if let Some(link) = link_of(&tx.view(), id)? {
         if (&link.source, &link.entry) != (source, entry) {
             return Err(invalid(format!("{} is linked to another entry of source {}", account.address, link.source)));
@@ -63,7 +64,9 @@ pub(super) fn link(
     credentials::set_password(tx, id, None)?;
     let row = EntryRow { account: Some(id), changed: clock, ..EntryRow::default() };
     tx.put_record(rows::of_entry(&tx.view(), source, entry), &row);
-    let (source, entry, state) = (source.clone(), entry.clone(), UserState::Enabled);
+    let source = source.clone();
+    let entry = entry.clone();
+    let state = UserState::Enabled;
     store(tx, &account, &Link { source, entry, login_names, state, is_on_exchange: false, cached: None })
 }
 
@@ -176,9 +179,11 @@ fn by_login_name(view: &ReadView<'_>, name: &str) -> Result<Option<Account>, Eng
     if name.contains('\0') {
         return Ok(None);
     }
-    let (mut current, mut left) = (Vec::new(), Vec::new());
+    let mut current = Vec::new();
+    let mut left = Vec::new();
     view.visit(&login_key(view, name).range(), Direction::Forward, |mut fields, _| {
-        let (_kind, _name) = (fields.u8()?, fields.text()?);
+        let _kind = fields.u8()?;
+        let _name = fields.text()?;
         let id = AccountId::new(fields.u64()?);
         if has_left(view, id)? { &mut left } else { &mut current }.push(id);
         Ok(if current.len() < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })

@@ -30,7 +30,10 @@ pub(super) fn page(
         Some(after) => all.after(&view.key(Table::Address).address(after)),
         None => all,
     };
-    let (mut entries, mut next, mut rows, mut size_bytes) = (Vec::new(), None, 0, 0);
+    let mut entries = Vec::new();
+    let mut next = None;
+    let mut rows = 0;
+    let mut size_bytes = 0;
     view.visit_records(&range, Direction::Forward, |mut fields, row| {
         let invalid = |error| EngineError::Inconsistent(format!("a stored address is invalid: {error}"));
         let domain = DomainName::parse(fields.text()?).map_err(invalid)?;

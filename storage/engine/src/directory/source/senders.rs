@@ -58,9 +58,11 @@ pub(super) fn page(
         Some(after) => all.after(&key(view, (source, after))),
         None => all,
     };
-    let (mut page, mut size_bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut size_bytes = 0;
     view.visit_records(&range, Direction::Forward, |mut fields, rules: SenderRules| {
-        let (_kind, _source) = (fields.u8()?, fields.text()?);
+        let _kind = fields.u8()?;
+        let _source = fields.text()?;
         let id = EntryId::new(fields.rest()).ok_or_else(|| EngineError::Inconsistent("rules have no id".to_owned()))?;
         size_bytes += record::encode(&(&id, &rules)).len();
         page.push((id, rules));

@@ -234,7 +234,8 @@ impl<'t, 'b> Change<'t, 'b> {
     /// The earliest delay notice of an item's recipients, and how many have it. Most recipients of an item have the
     /// same time, so this lookup is rare.
     fn first_delay(&self, number: u64) -> Result<(Option<UnixMillis>, u32), EngineError> {
-        let (mut earliest, mut count) = (None, 0);
+        let mut earliest = None;
+        let mut count = 0;
         let range = self.keys.item(Table::OutboundRecipient, number).range();
         self.tx.view().visit_records(&range, Direction::Forward, |_, row: Recipient| {
             if let Some(due) = row.delay_due.filter(|due| earliest.is_none_or(|earliest| *due <= earliest)) {

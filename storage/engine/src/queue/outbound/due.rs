@@ -50,7 +50,8 @@ pub(super) fn due(view: &ReadView<'_>, page: Page, after: Option<&DueCursor>) ->
     let more = normal.len() == destinations_max || bulk.len() == destinations_max;
     let mut seen = BTreeSet::new();
     let mut found = Vec::new();
-    let (mut places, mut turn) = (0, 0);
+    let mut places = 0;
+    let mut turn = 0;
     while found.len() < destinations_max && places < PAGE_RECIPIENTS_MAX {
         let Some((class, entry)) = next_turn(&mut normal, &mut bulk, &mut turn) else { break };
         match class {
@@ -109,7 +110,9 @@ fn of_destination(
         waiting[class as usize] = first_due(view, &name, class, (row.first[class as usize], now), rows_max)?;
     }
     let [mut normal, mut bulk] = waiting;
-    let (mut places, mut of_normal, mut turn) = (Vec::new(), 0_u32, 0);
+    let mut places = Vec::new();
+    let mut of_normal = 0_u32;
+    let mut turn = 0;
     while places.len() < rows_max {
         let Some((class, place)) = next_turn(&mut normal, &mut bulk, &mut turn) else { break };
         of_normal += u32::from(class == Class::Normal);

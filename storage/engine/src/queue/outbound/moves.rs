@@ -51,7 +51,8 @@ impl Change<'_, '_> {
     pub(super) fn enter(&mut self, place: RecipientId, row: &Recipient) -> Result<(), EngineError> {
         match row.state {
             State::Waiting { due } => {
-                let (name, slot) = (&row.to.destination, Slot { due, place });
+                let name = &row.to.destination;
+                let slot = Slot { due, place };
                 self.tx.put(self.keys.waiting(name, row.class, slot), Vec::new());
                 if row.unreached {
                     self.tx.put(self.keys.unreached(name, place), Vec::new());
@@ -76,7 +77,8 @@ impl Change<'_, '_> {
     pub(super) fn leave(&mut self, place: RecipientId, row: &Recipient) -> Result<(), EngineError> {
         match row.state {
             State::Waiting { due } => {
-                let (name, slot) = (&row.to.destination, Slot { due, place });
+                let name = &row.to.destination;
+                let slot = Slot { due, place };
                 self.tx.delete(self.keys.waiting(name, row.class, slot));
                 if row.unreached {
                     self.tx.delete(self.keys.unreached(name, place));

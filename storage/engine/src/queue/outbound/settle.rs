@@ -37,7 +37,8 @@ pub(super) fn settle(
 }
 
 fn settle_one(change: &mut Change<'_, '_>, settlement: &Settlement) -> Result<(), EngineError> {
-    let (place, outcome) = (settlement.place, settlement.tried.outcome);
+    let place = settlement.place;
+    let outcome = settlement.tried.outcome;
     let Some(mut row) = change.recipient(place)? else { return Ok(()) };
     let sent = match row.state {
         State::Sending { since, .. } => since,

@@ -69,7 +69,10 @@ pub(super) fn items(
     let table = if filter.ended { Table::OutboundItem } else { Table::OutboundItemState };
     let range = keys.item(table, 0).to(keys.item(table, before.unwrap_or(u64::MAX)));
     let numbers = view.scan(&range, Direction::Backward, LOOK_ROWS_MAX)?;
-    let (mut found, mut looked, mut last, mut bytes) = (Vec::new(), 0, None, 0);
+    let mut found = Vec::new();
+    let mut looked = 0;
+    let mut last = None;
+    let mut bytes = 0;
     for (key, _) in &numbers {
         if found.len() == rows_max || looked >= LOOK_ROWS_MAX || bytes >= PAGE_SIZE_BYTES {
             break;
@@ -134,7 +137,8 @@ fn size_bytes(item: &ItemView) -> usize {
 /// messages with many recipients.
 pub(super) fn by_message_id(view: &ReadView<'_>, message_id: &str) -> Result<Vec<ItemView>, EngineError> {
     let range = Keys(view.space()).message_id(message_id).range();
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for (key, _) in view.scan(&range, Direction::Backward, MESSAGE_ID_ITEMS_MAX)? {
         if bytes >= PAGE_SIZE_BYTES {
             break;

@@ -211,8 +211,8 @@ impl<T> Drop for Callback<T> {
 #[cfg(test)]
 mod tests {
     use securanet_model::{
-        AccountId, Epoch, Execute, Flags, GroupId, KeyedHash, MailboxId, RequestId, TenantId, UnixMillis,
-        account::{AccountRef, AppendMessage},
+        AccountId, Command, Epoch, Execute, Flags, GroupId, KeyedHash, MailboxId, RequestId, TenantId, UnixMillis,
+        account::{AccountCommand, AccountRef, AppendMessage},
         content::{BlobRef, Sealed},
     };
 

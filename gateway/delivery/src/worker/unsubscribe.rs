@@ -1,6 +1,7 @@
 //! `List-Unsubscribe` for the external members of distribution lists: a link for one click (RFC 8058), or else the address of
 //! the list's owner.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use securanet_gateway::{
     mail::unsubscribe::{PATH, Tokens},
     model::{
@@ -11,6 +12,9 @@ use securanet_gateway::{
 };
 
 use super::Core;
+
+/// What is percent-encoded in a `mailto:` URI (RFC 6068 2).
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
 
 /// How the members of one list leave it.
 pub(crate) enum Unsubscribe {
@@ -62,10 +66,17 @@ fn is_external(to: &Taken) -> bool {
     !to.recipient.destination.starts_with(ROUTE_PREFIX)
 }
 
-/// RFC 6068 2.
 fn escape(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rfc_6068_2_only_unreserved_characters_and_the_at_sign_stay() {
+        assert_eq!(escape("Az09-._~@far.example"), "Az09-._~@far.example");
+        assert_eq!(escape("\"a+b c\"&?=%/,>\r\nü"), "%22a%2Bb%20c%22%26%3F%3D%25%2F%2C%3E%0D%0A%C3%BC");
+    }
 }

@@ -8,7 +8,7 @@
 //! - `credential_cache`: caches verified credentials for ten minutes, as keyed hashes;
 //! - `throttle`: delays after failed logins;
 //! - `protected`: the limits of all gateways together, and the restrictions of accounts;
-//! - [`encoding`], `plain`, `scram`: the SASL mechanisms;
+//! - [`encoding`], `plain`, `scram`, `scram_keys`: the SASL mechanisms;
 //! - `at_source`, `linked`, `lockout`: accounts whose password is checked by Active Directory or an LDAP server;
 //! - `access`: whether the users of those accounts may still log in;
 //! - `sessions`: open sessions, which end when their account changes.
@@ -36,6 +36,7 @@ pub mod password;
 pub(crate) mod plain;
 mod protected;
 pub(crate) mod scram;
+mod scram_keys;
 mod scram_verifier;
 mod sessions;
 #[cfg(test)]
@@ -54,6 +55,7 @@ pub use self::{
     authenticator::{Authenticator, LoginSettings},
     exchange::Exchange,
     password::{NewAppPassword, Password, PasswordError, make_app_password, make_verifiers},
+    scram_keys::ScramKeys,
 };
 use crate::{
     listener::connection::{Connection, Stream, TlsInfo},

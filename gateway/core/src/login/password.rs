@@ -11,13 +11,17 @@
 //! Every password is first prepared with SASLprep (RFC 4013), as SCRAM requires (RFC 5802 2.2), for all mechanisms, so
 //! that a password typed on different systems matches.
 
+use std::num::NonZeroU32;
+
 use argon2::{
     Argon2, Params, PasswordHash,
     password_hash::phc::{Output, ParamsString, Salt},
 };
-use aws_lc_rs::{digest, hmac, pbkdf2, rand};
+use aws_lc_rs::rand;
 use securanet_model::directory::{ScramVerifier, Verifiers};
 use zeroize::Zeroizing;
+
+use super::ScramKeys;
 
 /// Maximum password length in bytes, after SASLprep; longer ones only cost time.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
@@ -193,24 +197,11 @@ fn phc(params: &Params, salt: &[u8], output: &[u8]) -> Result<String, PasswordEr
     Ok(hash.to_string())
 }
 
-/// RFC 5802 3: SaltedPassword, ClientKey, StoredKey, ServerKey.
 fn scram_verifier(password: &Password) -> Result<ScramVerifier, PasswordError> {
     let salt = random::<SALT_BYTES>()?;
-    let (stored_key, server_key) = scram_keys(password.expose(), &salt, SCRAM_ITERATIONS)?;
+    let iterations = NonZeroU32::new(SCRAM_ITERATIONS).ok_or(PasswordError::Computation("no SCRAM iterations"))?;
+    let ScramKeys { stored_key, server_key, .. } = ScramKeys::derive(password.expose(), &salt, iterations);
     Ok(ScramVerifier { salt: salt.to_vec(), iterations: SCRAM_ITERATIONS, stored_key, server_key })
-}
-
-/// StoredKey and ServerKey of a prepared password.
-pub(crate) fn scram_keys(password: &str, salt: &[u8], iterations: u32) -> Result<([u8; 32], [u8; 32]), PasswordError> {
-    let iterations = std::num::NonZeroU32::new(iterations).ok_or(PasswordError::Computation("no SCRAM iterations"))?;
-    let mut salted = Zeroizing::new([0; 32]);
-    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password.as_bytes(), salted.as_mut());
-    let key = hmac::Key::new(hmac::HMAC_SHA256, salted.as_ref());
-    let client_key = hmac::sign(&key, b"Client Key");
-    let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
-    let server_key = hmac::sign(&key, b"Server Key");
-    let sized = |bytes: &[u8]| bytes.try_into().map_err(|_| PasswordError::Computation("SHA-256 has 32 bytes"));
-    Ok((sized(stored_key.as_ref())?, sized(server_key.as_ref())?))
 }
 
 /// Random bytes.
@@ -287,7 +278,7 @@ mod tests {
     fn rfc_7677_section_3_keys() {
         use base64::{Engine, prelude::BASE64_STANDARD};
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
-        let (stored_key, server_key) = scram_keys("pencil", &salt, 4096).unwrap();
+        let ScramKeys { stored_key, server_key, .. } = ScramKeys::derive("pencil", &salt, 4096.try_into().unwrap());
         assert_eq!(BASE64_STANDARD.encode(stored_key), "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=");
         assert_eq!(BASE64_STANDARD.encode(server_key), "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=");
     }

@@ -204,7 +204,7 @@ fn sign(key: &[u8; 32], message: &[u8]) -> hmac::Tag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::login::password::scram_keys;
+    use crate::login::ScramKeys;
 
     const NO_BINDING: Offer<'_> = Offer { plus: false, exporter: None };
     const CLIENT_FIRST: &[u8] = b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
@@ -214,7 +214,7 @@ mod tests {
 
     fn pencil() -> ScramVerifier {
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
-        let (stored_key, server_key) = scram_keys("pencil", &salt, 4096).unwrap();
+        let ScramKeys { stored_key, server_key, .. } = ScramKeys::derive("pencil", &salt, 4096.try_into().unwrap());
         ScramVerifier { salt, iterations: 4096, stored_key, server_key }
     }
 

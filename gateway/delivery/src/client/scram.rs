@@ -2,8 +2,9 @@
 
 use std::num::NonZeroU32;
 
-use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
+use aws_lc_rs::{constant_time, hmac};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use securanet_gateway::login::ScramKeys;
 
 /// RFC 7677 4: the minimum number of iterations.
 const ITERATIONS_MIN: u32 = 4096;
@@ -71,17 +72,13 @@ impl ExpectFirst {
             return Err(Malformed("its iteration count is not within 4,096 to 1,000,000"));
         }
         let iterations = NonZeroU32::new(iterations).ok_or(Malformed("no iterations"))?;
-        let mut salted = zeroize::Zeroizing::new([0; 32]);
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, self.password.as_bytes(), &mut *salted);
-        let client_key = sign(&*salted, b"Client Key");
-        let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
+        let keys = ScramKeys::derive(&self.password, &salt, iterations);
         // "biws" is "n,,": no channel binding.
         let without_proof = format!("c=biws,r={nonce}");
         let signed = format!("{},{server_first},{without_proof}", self.bare);
-        let signature = sign(stored_key.as_ref(), signed.as_bytes());
-        let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
-        let server_key = sign(&*salted, b"Server Key");
-        let waiting = ExpectFinal { server_signature: sign(server_key.as_ref(), signed.as_bytes()) };
+        let signature = sign(&keys.stored_key, signed.as_bytes());
+        let proof: Vec<u8> = keys.client_key.iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
+        let waiting = ExpectFinal { server_signature: sign(&keys.server_key, signed.as_bytes()) };
         Ok((format!("{without_proof},p={}", BASE64_STANDARD.encode(proof)), waiting))
     }
 }

@@ -99,7 +99,7 @@ impl Memory {
         (until > Instant::now()).then_some((why, is_bogus))
     }
 
-    pub(super) fn put_failure(&self, name: &str, kind: Kind, (why, is_bogus): (&str, bool)) {
+    pub(super) fn put_failure(&self, name: &str, kind: Kind, why: &str, is_bogus: bool) {
         let until = Instant::now() + self.failure_ttl;
         self.failures.insert((name.to_owned(), kind), (until, why.to_owned(), is_bogus));
     }

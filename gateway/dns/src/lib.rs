@@ -248,7 +248,7 @@ impl Dns {
                 if !is_theirs {
                     return Err(DnsFailure::ResolverUnavailable(why));
                 }
-                self.inner.memory.put_failure(&name, kind, (&why, is_bogus));
+                self.inner.memory.put_failure(&name, kind, &why, is_bogus);
                 Err(DnsFailure::Temporary { name, why, is_bogus })
             }
         }

@@ -73,7 +73,8 @@ fn access<'s>(user: &RawEntry, schema: &'s Schema, now: UnixMillis) -> Result<Us
 /// Up to so many users below a base, with [`CONTROL`]. The connection is of no use for further pages.
 pub(crate) async fn some_users(
     connection: &mut Connection,
-    (schema, base): (&Schema, &str),
+    schema: &Schema,
+    base: &str,
     filter: Filter,
     count: i64,
 ) -> Result<Vec<RawEntry>, LdapError> {
@@ -174,8 +175,8 @@ impl Servers {
     /// Whether the service account sees any user with an address. If not, it has lost a permission.
     async fn shows_users(&self) -> Result<bool, SourceFault> {
         let mut reader = self.open().await?;
-        let scope = (&self.schema, self.source.mapping.base.as_str());
-        let users = some_users(&mut reader.connection, scope, with_address(&self.schema), 1).await;
+        let base = &self.source.mapping.base;
+        let users = some_users(&mut reader.connection, &self.schema, base, with_address(&self.schema), 1).await;
         Ok(!users.map_err(|error| self.fault(&reader.server, Step::Search, &error))?.is_empty())
     }
 }

@@ -122,7 +122,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// The page of a search after a cookie, and the next cookie, which is empty after the last page.
     pub(crate) async fn next_page(
         &mut self,
-        (search, control): (&Search, Option<Control>),
+        search: &Search,
+        control: Option<Control>,
         cookie: Vec<u8>,
         budget: &mut Budget,
     ) -> Result<(Vec<RawEntry>, Vec<u8>), LdapError> {

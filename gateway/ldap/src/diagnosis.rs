@@ -74,8 +74,8 @@ impl Servers {
             return Err(fault::global_catalog(&reader.server));
         }
         for filter in [access::with_address(&self.schema), Filter::any()] {
-            let scope = (&self.schema, source.mapping.base.as_str());
-            let users = access::some_users(&mut reader.connection, scope, filter, USERS_TESTED).await;
+            let base = &source.mapping.base;
+            let users = access::some_users(&mut reader.connection, &self.schema, base, filter, USERS_TESTED).await;
             let users = users.map_err(|error| fault::of(source, &reader.server, Step::Search, &error))?;
             if let Some(user) = users.iter().find(|user| access::is_unreadable(user, source.kind)) {
                 return Err(fault::unreadable_at(source, &user.dn, access::CONTROL));

@@ -181,7 +181,7 @@ impl Entry {
             id: id(raw, schema)?,
             dn: Dn::new(&raw.dn),
             class: class(raw),
-            contact: contact(raw, schema, (&display_name, &addresses)),
+            contact: contact(raw, schema, &display_name, &addresses),
             recipient: Recipient::read(raw, schema, &addresses),
             is_hidden: is_true(Field::Hidden),
             has_mark: raw.texts(MARK_ATTRIBUTE).any(|mark| mark.starts_with(MARK)),
@@ -213,7 +213,7 @@ impl Entry {
     }
 }
 
-fn contact(raw: &RawEntry, schema: &Schema, (name, addresses): (&str, &[Address])) -> Contact {
+fn contact(raw: &RawEntry, schema: &Schema, name: &str, addresses: &[Address]) -> Contact {
     use contacts::Field as Of;
     let mut contact = Contact::default();
     contact.add(Of::Name, name);

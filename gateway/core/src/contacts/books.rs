@@ -165,7 +165,7 @@ impl AddressBooks {
             (Owner::Company, _) if name == COMPANY_BOOK => self.company.clone(),
             _ => self.cache.lock().0.get_or_insert(key.clone(), Default::default).0.clone(),
         };
-        let updated = self.update(&slot, (owner, name), as_of).await;
+        let updated = self.update(&slot, owner, name, as_of).await;
         let copy = slot.copy.clone().read_owned().await;
         self.account_for(&key, &copy);
         updated.map(|()| copy)
@@ -184,14 +184,14 @@ impl AddressBooks {
         metric::address_books_size(*total);
     }
 
-    async fn update(&self, slot: &Slot, book: (BookOwner, &str), mut as_of: Freshness) -> Result<(), BookError> {
-        if self.is_usable(slot, book, as_of).await? {
+    async fn update(&self, slot: &Slot, owner: BookOwner, name: &str, mut as_of: Freshness) -> Result<(), BookError> {
+        if self.is_usable(slot, owner, name, as_of).await? {
             return Ok(());
         }
         let _updating = slot.updating.lock().await;
         loop {
             let position = slot.copy.read().await.position;
-            let (now, changes, has_more) = self.changes(book, position, as_of).await?;
+            let (now, changes, has_more) = self.changes(owner, name, position, as_of).await?;
             if position.continues_in(&now) {
                 slot.copy.write().await.apply(now, changes, has_more);
                 if !has_more {
@@ -205,14 +205,14 @@ impl AddressBooks {
     }
 
     /// Whether a complete copy is current, or is all that a search can get. Concurrent calls do not wait for each other.
-    async fn is_usable(&self, slot: &Slot, book: (BookOwner, &str), as_of: Freshness) -> Result<bool, BookError> {
+    async fn is_usable(&self, slot: &Slot, owner: BookOwner, name: &str, as_of: Freshness) -> Result<bool, BookError> {
         let known = slot.copy.read().await;
         let Some(known) =
             Some(known).filter(|copy| copy.is_complete() && copy.position.read > 0).map(|copy| copy.book.clone())
         else {
             return Ok(false);
         };
-        let changes = self.changes(book, Position::end_of(&known), as_of);
+        let changes = self.changes(owner, name, Position::end_of(&known), as_of);
         if as_of == Freshness::Now {
             return Ok(changes.await?.0 == known);
         }
@@ -224,7 +224,8 @@ impl AddressBooks {
 
     async fn changes(
         &self,
-        (owner, name): (BookOwner, &str),
+        owner: BookOwner,
+        name: &str,
         after: Position,
         as_of: Freshness,
     ) -> Result<(Book, Vec<securanet_model::contacts::CardChange>, bool), BookError> {

@@ -207,7 +207,7 @@ impl Authenticator {
                 let app_password = app_password_id(credentials, password).filter(|_| proof == Proof::AppPassword);
                 match self.check_restrictions(&credentials.account, app_password).await {
                     Ok(expires) => {
-                        let login = self.admit(permit, (credentials, found.seen), (proof, expires))?;
+                        let login = self.admit(permit, credentials, found.seen, proof, expires)?;
                         return Ok(self.watch_access(login, found.link.as_ref()));
                     }
                     Err(error) => error,
@@ -244,7 +244,7 @@ impl Authenticator {
         };
         let attempt = self
             .throttle
-            .begin(((!self.is_shared(peer)).then_some(peer), familiarity), subject, Instant::now())
+            .begin((!self.is_shared(peer)).then_some(peer), familiarity, subject, Instant::now())
             .map_err(|retry_after| LoginError::TooManyAttempts { retry_after })?;
         metric::login_delayed(attempt.wait);
         tokio::time::sleep(attempt.wait).await;

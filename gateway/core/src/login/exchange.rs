@@ -153,7 +153,7 @@ impl Exchange {
         };
         let outcome = match checked {
             Ok((credentials, proof)) => {
-                let login = self.authenticator.admit(permit, (credentials, found.seen()), (Proof::Password, None));
+                let login = self.authenticator.admit(permit, credentials, found.seen(), Proof::Password, None);
                 login.map(|login| (login, proof))
             }
             Err(LoginError::Refused) => {

@@ -110,8 +110,10 @@ impl Authenticator {
     pub(super) fn admit(
         &self,
         permit: Permit,
-        (credentials, seen): (&Credentials, u64),
-        (proof, expires): (Proof, Option<UnixMillis>),
+        credentials: &Credentials,
+        seen: u64,
+        proof: Proof,
+        expires: Option<UnixMillis>,
     ) -> Result<Login, LoginError> {
         permit.attempt.succeeded(Instant::now());
         permit.guard.into_iter().for_each(|guard| guard.succeeded(&credentials.account));

@@ -111,7 +111,8 @@ impl Throttle {
     /// shared by many users.
     pub(crate) fn begin(
         self: &Arc<Self>,
-        (address, familiarity): (Option<IpAddr>, Familiarity),
+        address: Option<IpAddr>,
+        familiarity: Familiarity,
         subject: Subject,
         now: Instant,
     ) -> Result<Attempt, Duration> {
@@ -186,13 +187,13 @@ mod tests {
 
     fn fail(throttle: &Arc<Throttle>, address: Option<IpAddr>, subject: Subject, times: usize, now: Instant) {
         for _ in 0..times {
-            throttle.begin((address, Familiarity::New), subject, now).ok().unwrap().failed(now);
+            throttle.begin(address, Familiarity::New, subject, now).ok().unwrap().failed(now);
         }
     }
 
     fn wait(throttle: &Arc<Throttle>, address: Option<IpAddr>, subject: Subject, now: Instant) -> Result<u64, u64> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap();
-        throttle.begin((address, Familiarity::New), subject, now).map(|attempt| millis(attempt.wait)).map_err(millis)
+        throttle.begin(address, Familiarity::New, subject, now).map(|attempt| millis(attempt.wait)).map_err(millis)
     }
 
     #[test]
@@ -231,7 +232,7 @@ mod tests {
     fn shared_address_is_only_delayed_and_pair_of_another_gateway_is_known() {
         let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
         (0..50).for_each(|user| fail(&throttle, ip(1), [user; 16], 1, now));
-        let wait = |familiarity| throttle.begin((ip(1), familiarity), BOB, now).ok().map(|attempt| attempt.wait);
+        let wait = |familiarity| throttle.begin(ip(1), familiarity, BOB, now).ok().map(|attempt| attempt.wait);
         let waits = [Familiarity::New, Familiarity::Shared, Familiarity::Known].map(wait);
         assert_eq!(waits, [None, Some(DELAY_MAX), Some(Duration::ZERO)]);
     }
@@ -239,7 +240,7 @@ mod tests {
     #[test]
     fn known_pair_is_not_affected_by_failures_of_others() {
         let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
-        throttle.begin((ip(1), Familiarity::New), ANN, now).ok().unwrap().succeeded(now);
+        throttle.begin(ip(1), Familiarity::New, ANN, now).ok().unwrap().succeeded(now);
         for last in 10..60 {
             fail(&throttle, ip(last), ANN, 2, now);
         }
@@ -253,7 +254,7 @@ mod tests {
     fn pending_attempts_count_towards_limit_of_user() {
         let (throttle, now) = (Arc::new(Throttle::new()), Instant::now());
         let under_way: Vec<_> =
-            (0..100).map(|last| throttle.begin((ip(last), Familiarity::New), ANN, now).ok().unwrap()).collect();
+            (0..100).map(|last| throttle.begin(ip(last), Familiarity::New, ANN, now).ok().unwrap()).collect();
         assert!(wait(&throttle, ip(200), ANN, now).is_err());
         drop(under_way);
         assert_eq!(wait(&throttle, ip(200), ANN, now), Ok(0));

@@ -28,7 +28,8 @@ const OPERATE_MAX: usize = 1000;
 pub(super) async fn take(
     client: &StoreClient,
     account: &Account,
-    (measure, sign): (Measure, &str),
+    measure: Measure,
+    sign: &str,
     cleared: UnixMillis,
 ) -> Result<(), StoreError> {
     let address = &account.address;

@@ -70,7 +70,7 @@ impl Protection {
             "block" => Measure::Block,
             _ => Measure::Hold,
         };
-        measures::take(&self.client, &account, (measure, &sign), restrictions.cleared).await
+        measures::take(&self.client, &account, measure, &sign, restrictions.cleared).await
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn open(hop: &Hop, client: &Client) -> Result<Session, OpenFail
             Err(not_connected) => return Err(failure.unwrap_or_else(|| unreachable_host(hop, &not_connected))),
         };
         let is_last = addresses.is_empty() || nth == ADDRESSES_SPOKEN_MAX;
-        match open_at(hop, client, tcp, (address, is_last)).await {
+        match open_at(hop, client, tcp, address, is_last).await {
             Ok(session) => return Ok(Session { other_addresses: addresses, ..session }),
             // A local error or a rejected login would occur at the other addresses too.
             Err(failed) if failed.is_local_error() || failed.stage == Stage::Auth => return Err(failed),
@@ -59,7 +59,7 @@ pub(super) async fn probe(hop: &Hop, client: &Client) -> Result<(), OpenFailure>
     let mut addresses = hop.addresses.clone();
     let connected = dialer(hop, client).connect(&mut addresses).await;
     let (tcp, address) = connected.map_err(|failed| unreachable_host(hop, &failed))?;
-    let mut opening = Opening::new(hop, client, tcp, (address, true));
+    let mut opening = Opening::new(hop, client, tcp, address, true);
     if hop.implicit_tls {
         opening = opening.handshake(Stage::Handshake).await?;
     }
@@ -100,9 +100,10 @@ async fn open_at(
     hop: &Hop,
     client: &Client,
     tcp: TcpStream,
-    (address, is_last): (SocketAddr, bool),
+    address: SocketAddr,
+    is_last: bool,
 ) -> Result<Session, OpenFailure> {
-    let opening = Opening::new(hop, client, tcp, (address, is_last));
+    let opening = Opening::new(hop, client, tcp, address, is_last);
     let wanted = hop.tls != TlsDemand::Never;
     let failed = match opening.run(wanted, "not wanted").await {
         Err(failed) if matches!(failed.stage, Stage::StartTls | Stage::Handshake) => failed,
@@ -115,7 +116,7 @@ async fn open_at(
     let why = format!("failed: {}", failed.answer);
     let connected = dialer(hop, client).connect_to(address).await;
     let (tcp, _) = connected.map_err(|failed| unreachable_host(hop, &NotConnected { failures: vec![failed] }))?;
-    Opening::new(hop, client, tcp, (address, is_last)).run(false, &why).await
+    Opening::new(hop, client, tcp, address, is_last).run(false, &why).await
 }
 
 /// A session that is being opened.
@@ -134,7 +135,7 @@ struct Opening<'a> {
 }
 
 impl<'a> Opening<'a> {
-    fn new(hop: &'a Hop, client: &'a Client, tcp: TcpStream, (address, is_last): (SocketAddr, bool)) -> Self {
+    fn new(hop: &'a Hop, client: &'a Client, tcp: TcpStream, address: SocketAddr, is_last: bool) -> Self {
         let at = format!("[{}]:{}", address.ip(), address.port());
         // A host given by its address has no other name.
         let host = if hop.name.starts_with('[') { at } else { format!("{} {at}", hop.name) };

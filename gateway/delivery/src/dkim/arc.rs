@@ -32,7 +32,7 @@ pub(super) fn seal(signing: &Signing<'_>, key: &DomainKey, own: &str, seconds: u
         _ => return Ok(Vec::new()),
     };
     let tags = format!("i={instance}; t={seconds};");
-    let set = [format!("{}: i={instance};{results}", NAMES[0]).into_bytes(), signing.field_as((NAMES[1], &tags), key)?];
+    let set = [format!("{}: i={instance};{results}", NAMES[0]).into_bytes(), signing.field_as(NAMES[1], &tags, key)?];
     let mut seal = Folded::new(&format!("{}:", NAMES[2]));
     seal.tag(&format!("{tags} a={}; cv={status};", key.key.algorithm()));
     seal.tag(&format!("d={};", key.domain));

@@ -76,11 +76,11 @@ impl<'h> Signing<'h> {
 
     /// The complete field with its CRLF.
     pub(super) fn field(&self, key: &DomainKey) -> Result<Vec<u8>, KeyError> {
-        self.field_as(("DKIM-Signature", "v=1;"), key)
+        self.field_as("DKIM-Signature", "v=1;", key)
     }
 
     /// The same with another name and other first tags.
-    pub(super) fn field_as(&self, (name, first): (&str, &str), key: &DomainKey) -> Result<Vec<u8>, KeyError> {
+    pub(super) fn field_as(&self, name: &str, first: &str, key: &DomainKey) -> Result<Vec<u8>, KeyError> {
         let mut value = Folded::new(&format!("{name}:"));
         value.tag(&format!("{first} a={};", key.key.algorithm()));
         value.tag("c=relaxed/relaxed;");

@@ -79,7 +79,7 @@ impl Signer {
         content: &Arc<dyn Content>,
         plan: &Arc<Plan>,
     ) -> Result<Vec<u8>, StoreError> {
-        self.front(item, (content, plan), ("", "")).await
+        self.front(item, content, plan, "", "").await
     }
 
     /// The same after an ARC set, if the item is forwarded with its `results`. `unsubscribe` follows and is signed, unless
@@ -87,11 +87,12 @@ impl Signer {
     pub(crate) async fn front(
         &self,
         item: &ItemView,
-        (content, plan): (&Arc<dyn Content>, &Arc<Plan>),
-        (results, unsubscribe): (&str, &str),
+        content: &Arc<dyn Content>,
+        plan: &Arc<Plan>,
+        results: &str,
+        unsubscribe: &str,
     ) -> Result<Vec<u8>, StoreError> {
-        match self.signed(item, Outgoing::new(content.clone(), plan.clone(), Vec::new()), (results, unsubscribe)).await
-        {
+        match self.signed(item, Outgoing::new(content.clone(), plan.clone(), Vec::new()), results, unsubscribe).await {
             Ok(fields) => Ok(fields),
             Err(SignError::Store(error)) => Err(error),
             Err(error @ SignError::Key(_)) => {
@@ -113,7 +114,8 @@ impl Signer {
         &self,
         item: &ItemView,
         outgoing: Outgoing,
-        (results, unsubscribe): (&str, &str),
+        results: &str,
+        unsubscribe: &str,
     ) -> Result<Vec<u8>, SignError> {
         let mut opened = open(outgoing).await?;
         let added =

@@ -203,7 +203,7 @@ impl Router {
             }
             _ => {
                 let domain = DomainName::parse(destination).map_err(|_| no_route())?;
-                self.mail_hosts(&domain, route, (fresh, applies_policy)).await
+                self.mail_hosts(&domain, route, fresh, applies_policy).await
             }
         }
     }
@@ -225,7 +225,8 @@ impl Router {
         &self,
         domain: &DomainName,
         route: Option<&Route>,
-        (fresh, applies_policy): (bool, bool),
+        fresh: bool,
+        applies_policy: bool,
     ) -> Result<Vec<Hop>, RouteFailure> {
         let found = match self.dns.mail_hosts(domain, fresh).await {
             Err(failure @ DnsFailure::Temporary { is_bogus: true, .. }) if applies_policy => {
@@ -307,7 +308,7 @@ impl Router {
                 Err(temporary) => failure = temporary.into(),
             }
         }
-        match self.policies.apply_to_route(&self.dns, smarthosts, (applies_policy, self.reach())).await {
+        match self.policies.apply_to_route(&self.dns, smarthosts, applies_policy, self.reach()).await {
             Ok(hops) if hops.is_empty() => Err(failure),
             hops => hops,
         }

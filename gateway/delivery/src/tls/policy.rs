@@ -204,7 +204,8 @@ impl Policies {
         &self,
         dns: &Dns,
         smarthosts: Vec<Candidate>,
-        (applies_policy, reach): (bool, Reach),
+        applies_policy: bool,
+        reach: Reach,
     ) -> Result<Vec<Hop>, RouteFailure> {
         let mut skipped = Vec::new();
         let mut kept = Vec::new();

@@ -19,6 +19,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for the connection to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Where a report is posted.
+#[derive(Clone, Copy)]
+pub(super) struct HttpsUri<'a> {
+    pub(super) host: &'a str,
+    pub(super) port: u16,
+    /// Path and query, with the slash.
+    pub(super) path: &'a str,
+}
+
 /// Access to web servers.
 pub(super) struct Poster {
     pub(super) tls: TlsClient,
@@ -32,16 +41,18 @@ impl Poster {
     ///
     /// RFC 8460 5.4 allows invalid certificates, but they are not accepted here: an attacker in the host's place could
     /// read who sends mail to the domain.
-    pub(super) async fn post(&self, (host, port, path): (&str, u16, &str), packed: Vec<u8>) -> Result<(), String> {
+    pub(super) async fn post(&self, uri: HttpsUri<'_>, packed: Vec<u8>) -> Result<(), String> {
+        let HttpsUri { host, port, .. } = uri;
         let posting = async {
             let addresses = self.dns.addresses(host).await.map_err(|error| error.to_string())?;
             let (_, tcp) = web::connect((host, port), addresses, &self.reach, CONNECT_TIMEOUT).await?;
-            self.send(tcp, (host, port, path), packed).await
+            self.send(tcp, uri, packed).await
         };
         timeout(TIMEOUT, posting).await.map_err(|_| format!("{host}: timed out"))?
     }
 
-    async fn send(&self, tcp: TcpStream, (host, port, path): (&str, u16, &str), packed: Vec<u8>) -> Result<(), String> {
+    async fn send(&self, tcp: TcpStream, uri: HttpsUri<'_>, packed: Vec<u8>) -> Result<(), String> {
+        let HttpsUri { host, port, path } = uri;
         let demand = TlsDemand::Verified(vec![host.to_owned()]);
         let secured = self.tls.connect(&demand, host, tcp).await.map_err(|error| format!("{host}: {error}"))?;
         let wrong = |error: hyper::Error| format!("{host}: {error}");

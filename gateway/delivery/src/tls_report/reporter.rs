@@ -29,7 +29,7 @@ use securanet_gateway::{
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::{
-    https::Poster,
+    https::{HttpsUri, Poster},
     json::{self, Heading},
     message::ReportMessage,
     settings::{Names, TlsReportSettings},
@@ -204,7 +204,9 @@ impl TlsReporter {
         let heading = Heading { organization: &self.names.organization, contact: &self.names.contact, id: &id };
         let packed = pack(&json::report(&heading, &report.counts)).map_err(|error| error.to_string())?;
         match endpoint {
-            Endpoint::Https { host, port, path } => self.poster.post((host, *port, path), packed).await,
+            Endpoint::Https { host, port, path } => {
+                self.poster.post(HttpsUri { host, port: *port, path }, packed).await
+            }
             Endpoint::Mail(to) => {
                 let domain = &report.counts.domain;
                 let report_message = ReportMessage {

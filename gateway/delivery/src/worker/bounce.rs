@@ -216,12 +216,12 @@ async fn compose(
         }
     };
     let Some(report) = Report::new(view, positions, notice, &core.names, core.now()) else { return Ok(None) };
-    let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
+    let (message, written) = write(core, queue, view.item, tenant, &report).await?;
     Ok(Some(match sender {
         Sender::Local(address, found) => to_local_sender(core, (tenant, message), found, &address, &written).await?,
         Sender::Remote(address) => Acceptance {
             fan_out: Vec::new(),
-            outbound: vec![outbound(message.message, (address, None), Origin::Report, &written)],
+            outbound: vec![outbound(message.message, address, None, Origin::Report, &written)],
         },
         Sender::Deleted => return Ok(None),
     }))
@@ -230,7 +230,8 @@ async fn compose(
 async fn write(
     core: &Core,
     queue: &Queue,
-    (item, tenant): (u64, TenantId),
+    item: u64,
+    tenant: TenantId,
     report: &Report<'_>,
 ) -> Result<(Ingested, Written), StoreError> {
     let original = original(core, queue, item).await?;
@@ -272,7 +273,7 @@ async fn for_postmaster(
     };
     let to = (core.now(), &postmaster);
     let report = Report::to_postmaster(view, positions, Notice::Failure, &core.names, to);
-    let (message, written) = write(core, queue, (view.item, tenant), &report).await?;
+    let (message, written) = write(core, queue, view.item, tenant, &report).await?;
     to_local_sender(core, (tenant, message), found, &postmaster, &written).await.map(Some)
 }
 
@@ -312,7 +313,7 @@ async fn to_local_sender(
     let routes = core.client.exchange_routes(&found.onward).await?;
     let forwarded = found.onward.into_iter().zip(routes).map(|(on, route)| {
         let origin = origin_of(&on.address, &on.by);
-        outbound(message.1.message.clone(), (on.address, route), origin, written)
+        outbound(message.1.message.clone(), on.address, route, origin, written)
     });
     let mut copies = Copies::new(Source::Report, &ReversePath::Null, std::slice::from_ref(&message));
     let all = copies.add(Recipient { address, accounts: &found.accounts, has_quota: false });
@@ -320,12 +321,7 @@ async fn to_local_sender(
     Ok(Acceptance { fan_out: fan_out.into_iter().collect(), outbound: forwarded.collect() })
 }
 
-fn outbound(
-    message: NewMessage,
-    (to, route): (Address, Option<String>),
-    origin: Origin,
-    written: &Written,
-) -> Outbound {
+fn outbound(message: NewMessage, to: Address, route: Option<String>, origin: Origin, written: &Written) -> Outbound {
     let recipient = OutboundRecipient {
         destination: destination_of(&to, route.as_deref()),
         address: to.into(),

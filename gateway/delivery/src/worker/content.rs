@@ -91,7 +91,7 @@ pub(crate) async fn open(job: &DeliveryJob, path: Path) -> Result<Source, Conten
             let plan =
                 known.as_ref().map_or_else(|| prepared.scan.plan(path).map(Arc::new), |form| Ok(form.plan.clone()))?;
             let mut front = (delivered_to(&head.view.origin, path) + &head.fields).into_bytes();
-            front.extend(core.signer.front(&head.view, (&content, &plan), (&head.fields, &unsubscribe)).await?);
+            front.extend(core.signer.front(&head.view, &content, &plan, &head.fields, &unsubscribe).await?);
             let form = Form { plan, front: front.into(), unsubscribe };
             prepared.forms.lock().extend(known.is_none().then(|| (path, form.clone())));
             form

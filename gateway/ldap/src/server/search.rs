@@ -94,13 +94,14 @@ struct Scan {
 pub(super) async fn respond(
     books: &Arc<AddressBooks>,
     client: Client<'_>,
-    (id, request): (i64, SearchRequest),
+    id: i64,
+    request: SearchRequest,
     paging: Option<(i64, Vec<u8>)>,
 ) -> Vec<u8> {
     let began = Instant::now();
     let is_paged = paging.is_some();
     let (mut output, result, cookie) =
-        run(books, client, (id, request), paging).await.unwrap_or_else(|refusal| (Vec::new(), refusal, Vec::new()));
+        run(books, client, id, request, paging).await.unwrap_or_else(|refusal| (Vec::new(), refusal, Vec::new()));
     metric::search_served(result.code, began.elapsed());
     let controls = is_paged.then_some(Control::Paging { size: 0, cookie }).into_iter().collect();
     output.extend(Response { id, body: Body::Done(SEARCH_RESULT, result), controls }.encode());
@@ -121,7 +122,8 @@ fn unavailable(error: impl Into<BookError>) -> Outcome {
 async fn run(
     books: &Arc<AddressBooks>,
     client: Client<'_>,
-    (id, request): (i64, SearchRequest),
+    id: i64,
+    request: SearchRequest,
     paging: Option<(i64, Vec<u8>)>,
 ) -> Result<(Vec<u8>, Outcome, Vec<u8>), Outcome> {
     let no_entry = || outcome(NO_SUCH_OBJECT, format!("the search base is {BASE}"));

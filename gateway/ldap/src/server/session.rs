@@ -51,8 +51,8 @@ pub(super) async fn run(server: &LdapServer, mut connection: Connection) -> io::
             Operation::Other(tag) => done(tag, outcome(UNWILLING_TO_PERFORM, "this directory is read-only")),
             Operation::Bind(..) if has_unsupported_control => done(BIND_RESULT, unsupported()),
             Operation::Bind(version, name, password) => {
-                let client = (connection.peer.ip(), connection.is_private());
-                let bound = bind(server, client, (version, &name, password.as_deref().map(Vec::as_slice))).await;
+                let password = password.as_deref().map(Vec::as_slice);
+                let bound = bind(server, connection.peer.ip(), connection.is_private(), version, &name, password).await;
                 login = bound.clone().unwrap_or_default();
                 login.iter().for_each(|_| connection.login_notifier.logged_in());
                 done(BIND_RESULT, bound.err().unwrap_or_else(|| outcome(SUCCESS, "")))
@@ -64,7 +64,7 @@ pub(super) async fn run(server: &LdapServer, mut connection: Connection) -> io::
             Operation::Search(Some(request)) => {
                 let client =
                     search::Client { account: login.as_ref().map(|login| &*login.account), peer: connection.peer.ip() };
-                search::respond(&server.books, client, (id, *request), paging).await
+                search::respond(&server.books, client, id, *request, paging).await
             }
             Operation::Extended(name) if name == START_TLS => {
                 connection = start_tls(connection, id).await?;
@@ -153,8 +153,11 @@ async fn start_tls(mut connection: Connection, id: i64) -> io::Result<Connection
 /// The login, or none for an anonymous bind.
 async fn bind(
     server: &LdapServer,
-    (peer, is_private): (IpAddr, bool),
-    (version, name, password): (i64, &str, Option<&[u8]>),
+    peer: IpAddr,
+    is_private: bool,
+    version: i64,
+    name: &str,
+    password: Option<&[u8]>,
 ) -> Result<Option<Login>, Outcome> {
     let refusal = match password {
         // Old printers use version 2, whose binds and searches are the same.

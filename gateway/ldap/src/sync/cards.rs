@@ -18,7 +18,8 @@ fn card(prefix: &str, entry: &Entry, domains: &Domains) -> Option<CompanyCard> {
 /// Adds the differences to the report, and writes them unless this is a dry run.
 pub(super) async fn update(
     books: &AddressBooks,
-    (source, mirror): (&Source, &Mirror),
+    source: &Source,
+    mirror: &Mirror,
     is_dry_run: bool,
     report: &mut SyncReport,
 ) -> Result<(), BookError> {

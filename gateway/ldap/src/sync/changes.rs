@@ -132,7 +132,7 @@ async fn ids(
     let mut budget = Budget::LARGE;
     loop {
         let page;
-        (page, cookie) = reader.connection.next_page((&search, control.clone()), cookie, &mut budget).await?;
+        (page, cookie) = reader.connection.next_page(&search, control.clone(), cookie, &mut budget).await?;
         found.extend(page.iter().filter_map(|raw| entry::id(raw, &servers.schema)));
         if cookie.is_empty() {
             return Ok(found);

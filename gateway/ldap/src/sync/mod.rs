@@ -94,7 +94,7 @@ pub(crate) async fn dry_run(books: &AddressBooks, servers: &Servers) -> Result<S
     let mirror = Mirror::read_for_run(servers, &mut servers.open().await?, books.store()).await?;
     let run = Run { store: books.store(), source: &servers.source, mirror: &mirror, by: None, allow_removals: false };
     let mut report = run.execute().await.map_err(store_fault)?;
-    cards::update(books, (&servers.source, &mirror), true, &mut report).await.map_err(store_fault)?;
+    cards::update(books, &servers.source, &mirror, true, &mut report).await.map_err(store_fault)?;
     Ok(report)
 }
 

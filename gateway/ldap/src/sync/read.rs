@@ -107,7 +107,7 @@ impl Reading<'_> {
         let mut cookie = Vec::new();
         loop {
             let page;
-            (page, cookie) = self.connection.next_page((&search, None), cookie, &mut self.budget).await?;
+            (page, cookie) = self.connection.next_page(&search, None, cookie, &mut self.budget).await?;
             for mut raw in page {
                 match take_ranges(&mut raw) {
                     rest if rest.is_empty() => all.push(convert(&raw, self.schema)),

@@ -170,10 +170,10 @@ impl<'a> Session<'a> {
         };
         let mut report = run.execute().await.map_err(store_fault)?;
         if report.failure.is_none() {
-            cards::update(&self.ldap.books, (source, mirror), false, &mut report).await.map_err(store_fault)?;
+            cards::update(&self.ldap.books, source, mirror, false, &mut report).await.map_err(store_fault)?;
         }
         if let Some(wanted) = self.published.as_ref().filter(|_| report.failure.is_none()) {
-            publication::run((self.servers, reader), (mirror, wanted), run.allow_removals, &mut report).await?;
+            publication::run(self.servers, reader, mirror, wanted, run.allow_removals, &mut report).await?;
         }
         if report.failure.is_some() {
             self.next_full_read = self.next_full_read.min(now + RETRY_PAUSE_MAX);

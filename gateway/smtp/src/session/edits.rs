@@ -123,16 +123,17 @@ impl Editor<'_> {
         if received.edits.is_body_replaced || tenants.len() > envelope.tenants.len() {
             let changes = received.stored.changes.clone();
             let mut messages = self.commit.finish(std::mem::take(&mut received.stored)).await?;
-            let held = (&received.trace[..], &received.edits);
+
             for &tenant in tenants {
                 match messages.iter_mut().find(|(of, _)| *of == tenant) {
                     // A milter may write another body at each attempt, so a duplicate is recognised by the client's.
                     Some((_, message)) if received.edits.is_body_replaced => {
-                        let new = self.store_again(tenant, held, &changes).await?;
+                        let new = self.store_again(tenant, &received.trace, &received.edits, &changes).await?;
                         *message = Ingested { duplicate_key: message.duplicate_key, ..new };
                     }
                     Some(_) => {}
-                    None => messages.push((tenant, self.store_again(tenant, held, &changes).await?)),
+                    None => messages
+                        .push((tenant, self.store_again(tenant, &received.trace, &received.edits, &changes).await?)),
                 }
             }
             received.stored.finished = messages;
@@ -145,7 +146,8 @@ impl Editor<'_> {
     async fn store_again(
         &self,
         tenant: TenantId,
-        (trace, edits): (&[u8], &Edits),
+        trace: &[u8],
+        edits: &Edits,
         changes: &[HeaderChange],
     ) -> Result<Ingested, Reply> {
         let content = edits.content.as_ref().ok_or_else(store_error::no_commit)?;

@@ -159,7 +159,7 @@ impl Conversation {
         }
         .field();
         let trace = match &self.local_user {
-            Some(user) => user.received(&settings.hostname, (&id, envelope.mail.hold), only, at),
+            Some(user) => user.received(&settings.hostname, &id, envelope.mail.hold, only, at),
             None => trace,
         };
         let completion = submitter.map(|submitter| Completion::new(Arc::clone(submitter), id.clone(), at));
@@ -285,7 +285,7 @@ impl Conversation {
             }
             Err(reply) => Committed { replies: commit.to_all(&envelope, reply), message_id: None },
         };
-        self.reply_to_message(&envelope, &committed, &id, (size_bytes, results)).await?;
+        self.reply_to_message(&envelope, &committed, &id, size_bytes, results).await?;
         Ok(Greeted::idle(client))
     }
 
@@ -317,7 +317,7 @@ impl Conversation {
         mut incoming: IncomingMessage,
     ) -> End {
         let id = std::mem::take(&mut incoming.id);
-        if let Err(end) = self.reply_to_message(envelope, committed, &id, (incoming.size_bytes(), None)).await {
+        if let Err(end) = self.reply_to_message(envelope, committed, &id, incoming.size_bytes(), None).await {
             return end;
         }
         self.linger(&mut incoming.scanner, incoming.deadline).await
@@ -369,7 +369,8 @@ impl Conversation {
         envelope: &Envelope,
         committed: &Committed,
         id: &str,
-        (size_bytes, results): (u64, Option<String>),
+        size_bytes: u64,
+        results: Option<String>,
     ) -> Result<(), End> {
         let Committed { replies, message_id } = committed;
         let Some(best) = replies.iter().min_by_key(|reply| reply.code()) else { return Err(End::Done) };

@@ -35,7 +35,8 @@ impl LocalUser {
     pub(crate) fn received(
         &self,
         hostname: &DomainName,
-        (id, hold): (&str, Option<Hold>),
+        id: &str,
+        hold: Option<Hold>,
         recipient: Option<&ForwardPath>,
         at: UnixMillis,
     ) -> Vec<u8> {
@@ -75,7 +76,7 @@ mod tests {
     fn received_field_of_a_local_user_names_the_user_id() {
         let user = LocalUser { uid: 33, address: Address::parse("www-data@example.org").unwrap() };
         let hostname = DomainName::parse("mail.example.org").unwrap();
-        let field = user.received(&hostname, ("7", None), None, UnixMillis::new(0));
+        let field = user.received(&hostname, "7", None, None, UnixMillis::new(0));
         assert_eq!(
             String::from_utf8(field).unwrap(),
             "Received: by mail.example.org (SecuraNET Mail, from userid 33)\r\n\tid 7;\r\n\t\

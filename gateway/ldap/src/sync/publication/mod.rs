@@ -55,7 +55,7 @@ async fn read_unit(reader: &mut Reader, unit: &str) -> Result<Vec<RawEntry>, Lda
     let mut budget = Budget::LARGE;
     loop {
         let page;
-        (page, cookie) = reader.connection.next_page((&search, None), cookie, &mut budget).await?;
+        (page, cookie) = reader.connection.next_page(&search, None, cookie, &mut budget).await?;
         entries.extend(page);
         if cookie.is_empty() {
             return Ok(entries);
@@ -89,8 +89,10 @@ pub(crate) async fn dry_run(books: &AddressBooks, servers: &Servers, unit: &str)
 
 /// Writes the differences. A refusal is part of the report; an error is a fault of the connection.
 pub(super) async fn run(
-    (servers, reader): (&Servers, &mut Reader),
-    (mirror, wanted): (&Mirror, &Wanted),
+    servers: &Servers,
+    reader: &mut Reader,
+    mirror: &Mirror,
+    wanted: &Wanted,
     allow_removals: bool,
     report: &mut SyncReport,
 ) -> Result<(), SourceFault> {

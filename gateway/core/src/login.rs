@@ -45,10 +45,7 @@ mod throttle;
 
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
-use securanet_model::{
-    StoreError, UnixMillis, directory,
-    directory::{DirectoryAnswer, DirectoryQuery},
-};
+use securanet_model::{StoreError, UnixMillis, directory};
 
 pub use self::{
     access::is_withdrawal_stored,
@@ -59,7 +56,7 @@ pub use self::{
 };
 use crate::{
     listener::connection::{Connection, Stream, TlsInfo},
-    store::client::{AccountLocation, StoreClient},
+    store::client::AccountLocation,
 };
 
 /// Timeout for directory queries. After it the client gets a temporary failure.
@@ -237,16 +234,7 @@ impl fmt::Debug for Login {
     }
 }
 
-/// Queries the directory at the nearest replica, with a timeout.
-async fn look_up(client: &StoreClient, query: DirectoryQuery) -> Result<DirectoryAnswer, StoreError> {
-    in_time(client.look_up(query)).await
-}
-
-/// Queries the directory with strong consistency, with a timeout.
-async fn ask(client: &StoreClient, query: DirectoryQuery) -> Result<DirectoryAnswer, StoreError> {
-    in_time(client.query_directory(query)).await
-}
-
+/// Limits the time of a query to the directory.
 async fn in_time<T>(query: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
     tokio::time::timeout(DIRECTORY_TIMEOUT, query)
         .await

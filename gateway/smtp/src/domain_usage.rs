@@ -12,9 +12,10 @@ use std::{
 
 use securanet_gateway::{
     model::{
-        Answer, DomainId, Freshness, GroupId, Query, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery, Page, Quota},
+        DomainId, Freshness, GroupId, StoreError,
+        directory::{Page, Quota},
         limits::DIRECTORY_LAG_MILLIS,
+        queries,
         request::Topic,
     },
     store::client::StoreClient,
@@ -118,16 +119,9 @@ async fn collect_usage(store: &StoreClient, known: Option<HashMap<DomainId, Quot
     if domain_usage.is_empty() {
         return Ok((quotas, domain_usage));
     }
-    let shards = match store.look_up(DirectoryQuery::Cluster).await? {
-        DirectoryAnswer::Cluster(cluster) => cluster.map_or(0, |cluster| cluster.shards),
-        other => return Err(StoreError::Internal(format!("unexpected response to Cluster query: {other:?}"))),
-    };
+    let shards = store.read_nearby(queries::cluster()).await?.map_or(0, |cluster| cluster.shards);
     for shard in 1..=shards {
-        let answer = store.store().query(GroupId::new(shard), Query::DomainUsage, USAGE_FRESHNESS).await?.answer;
-        let Answer::DomainUsage(usage) = answer else {
-            return Err(StoreError::Internal(format!("unexpected response to DomainUsage query: {answer:?}")));
-        };
-        for row in usage {
+        for row in store.read_group(GroupId::new(shard), queries::domain_usage(), USAGE_FRESHNESS).await? {
             if let Some(usage) = domain_usage.get_mut(&row.domain) {
                 usage.bytes = usage.bytes.saturating_add(row.bytes);
                 usage.messages = usage.messages.saturating_add(row.messages);
@@ -142,10 +136,7 @@ async fn limited_domains(store: &StoreClient) -> Result<HashMap<DomainId, Quota>
     let mut after = None;
     loop {
         let page = Page { after, rows_max: PAGE_ROWS };
-        let domains = match store.look_up(DirectoryQuery::Domains(page)).await? {
-            DirectoryAnswer::Domains(domains) => domains,
-            other => return Err(StoreError::Internal(format!("unexpected response to Domains query: {other:?}"))),
-        };
+        let domains = store.read_nearby(queries::domains(page)).await?;
         let Some(last) = domains.last() else { return Ok(quotas) };
         after = Some(last.name.as_str().to_owned());
         let limited = domains.iter().filter(|domain| domain.quota != Quota::default());

@@ -15,8 +15,9 @@ use std::time::Duration;
 use futures::{StreamExt, stream::FuturesUnordered};
 use securanet_gateway::{
     model::{
-        Command, GroupId, ReversePath,
-        delivery::{FanOut, FanOutTarget, QueueCommand, QueueQuery},
+        Command, Freshness, GroupId, ReversePath,
+        delivery::{FanOut, FanOutTarget, QueueCommand},
+        queries,
     },
     store::client::StoreClient,
 };
@@ -63,5 +64,6 @@ pub(crate) async fn shard_with_majority(store: &StoreClient, shards: u32, majori
 }
 
 async fn has_majority(store: &StoreClient, group: GroupId) -> bool {
-    matches!(timeout(PROBE_TIMEOUT, store.query_queue(group, QueueQuery::Depth)).await, Ok(Ok(_)))
+    let probe = store.read_group(group, queries::queue_depth(), Freshness::Now);
+    matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(_)))
 }

@@ -22,21 +22,17 @@ use std::{sync::Arc, time::Duration};
 use securanet_gateway::{
     clock,
     mail::{
-        local_delivery::{
-            ForwardedRecipient, Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy,
-            quota_account, sender_to_look_up,
-        },
+        local_delivery::{ForwardedRecipient, Lookup, Undeliverable, is_role, quota_account, sender_to_look_up},
         srs::Srs,
     },
     model::{
         Address, GroupId, LiteralAddress, RecipientAddress, ReversePath, StoreError, TenantId,
-        account::{AccountAnswer, AccountQuery, AccountRef, QuotaUsage},
-        directory::{
-            Destinations, DirectoryAnswer, DirectoryQuery, Domain, ForwardingTarget, LocalRecipient, Resolution,
-        },
+        account::{AccountRef, QuotaUsage},
+        directory::{Destinations, DirectoryQuery, Domain, ForwardingTarget, LocalRecipient, Resolution},
         limits,
         outbound::Notify,
         policy::Scope,
+        queries,
         request::Topic,
     },
     store::client::{AccountLocation, StoreClient},
@@ -135,9 +131,8 @@ impl Recipients {
                 return notify.without_success();
             }
         }
-        let query = DirectoryQuery::Policy(SUCCESS_REPORTS_POLICY.to_owned(), Scope::Cluster);
-        match tokio::time::timeout(POLICY_TIMEOUT, self.store.look_up(query)).await {
-            Ok(Ok(DirectoryAnswer::Policy(Some((value, _))))) if value == "true" => notify,
+        match tokio::time::timeout(POLICY_TIMEOUT, self.store.policy(SUCCESS_REPORTS_POLICY, Scope::Cluster)).await {
+            Ok(Ok(value)) if value == "true" => notify,
             // If the policy is unknown, do not reveal what an administrator may want to hide.
             _ => notify.without_success(),
         }
@@ -228,14 +223,10 @@ impl Recipients {
                 self.domain(sender).await?.map_or(Scope::Cluster, |domain| Scope::Domain(domain.id))
             }
         };
-        match self.store.look_up(DirectoryQuery::Policy(LITERALS_POLICY.to_owned(), scope)).await? {
-            DirectoryAnswer::Policy(Some((value, _))) if value == "send" => {
-                Ok(Ok(Accepted::Remote { destination: RecipientAddress::from(address.clone()).host() }))
-            }
-            DirectoryAnswer::Policy(_) => {
-                Ok(Err(Reply::new(550, (1, 2), "Address literals are not accepted, use a domain name")))
-            }
-            other => Err(StoreError::Internal(format!("unexpected response to Policy query: {other:?}"))),
+        if self.store.policy(LITERALS_POLICY, scope).await? == "send" {
+            Ok(Ok(Accepted::Remote { destination: RecipientAddress::from(address.clone()).host() }))
+        } else {
+            Ok(Err(Reply::new(550, (1, 2), "Address literals are not accepted, use a domain name")))
         }
     }
 
@@ -296,10 +287,7 @@ impl Recipients {
 
     /// The domain of an address, if it is local.
     async fn domain(&self, address: &Address) -> Result<Option<Domain>, StoreError> {
-        match self.store.look_up(DirectoryQuery::Domain(address.domain().clone())).await? {
-            DirectoryAnswer::Domain(domain) => Ok(domain),
-            other => Err(StoreError::Internal(format!("unexpected response to Domain query: {other:?}"))),
-        }
+        self.store.read_nearby(queries::domain(address.domain().clone())).await
     }
 
     /// Number of shards.
@@ -309,12 +297,8 @@ impl Recipients {
 
     async fn cluster(&self) -> Result<&ClusterInfo, StoreError> {
         let query = || async {
-            match self.store.look_up(DirectoryQuery::Cluster).await? {
-                DirectoryAnswer::Cluster(Some(cluster)) => {
-                    Ok(ClusterInfo { srs: Srs::new(&cluster.login_key), shards: cluster.shards })
-                }
-                other => Err(StoreError::Internal(format!("unexpected response to Cluster query: {other:?}"))),
-            }
+            let cluster = self.store.read_cluster().await?;
+            Ok(ClusterInfo { srs: Srs::new(&cluster.login_key), shards: cluster.shards })
         };
         self.cluster.get_or_try_init(query).await
     }
@@ -371,24 +355,20 @@ impl Recipients {
         let id = AccountRef { id: account.account, epoch: account.epoch };
         let place = AccountLocation { group: account.group, account: id };
         let usage = if strong {
-            self.store.query_account(place, AccountQuery::Quota).await?
+            self.store.read_account(place, queries::quota()).await?
         } else {
-            self.store.query_nearest_replica(place, AccountQuery::Quota).await?
+            self.store.read_account_nearby(place, queries::quota()).await?
         };
-        match usage {
-            AccountAnswer::Quota(usage) => Ok(usage),
-            AccountAnswer::Refused(refusal) => {
-                self.cache.invalidate();
-                Err(StoreError::Unavailable(format!("account {}: {refusal}", account.account)))
-            }
-            other => Err(StoreError::Internal(format!("unexpected response to Quota query: {other:?}"))),
-        }
+        usage.map_err(|refusal| {
+            self.cache.invalidate();
+            StoreError::Unavailable(format!("account {}: {refusal}", account.account))
+        })
     }
 
     /// The reply for a message to a full account.
     pub(crate) async fn over_quota(&self, account: &LocalRecipient) -> Reply {
-        let policy = tokio::time::timeout(POLICY_TIMEOUT, self.store.look_up(over_quota_policy(account))).await;
-        let permanent = matches!(&policy, Ok(Ok(policy)) if is_over_quota_permanent(policy));
+        let policy = tokio::time::timeout(POLICY_TIMEOUT, self.store.is_over_quota_permanent(account)).await;
+        let permanent = matches!(policy, Ok(Ok(true)));
         Reply::new(if permanent { 552 } else { 452 }, (2, 2), "Quota exceeded (mailbox for user is full)")
     }
 }

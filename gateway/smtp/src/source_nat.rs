@@ -10,10 +10,7 @@ use std::{
 };
 
 use securanet_gateway::{
-    model::{
-        DomainName, ReversePath,
-        directory::{DirectoryAnswer, DirectoryQuery},
-    },
+    model::{DomainName, ReversePath, queries},
     store::client::StoreClient,
 };
 use tokio::time::{Instant, timeout};
@@ -55,12 +52,10 @@ impl SourceNatCheck {
 
 /// The name of a grant that covers the address, if the domain is not local.
 async fn exposed_grant(store: &StoreClient, peer: IpAddr, domain: &DomainName) -> Option<String> {
-    let Ok(DirectoryAnswer::RelayGrants(grants)) = store.look_up(DirectoryQuery::RelayGrants).await else {
-        return None;
-    };
+    let grants = store.read_nearby(queries::relay_grants()).await.ok()?;
     let grant = grants.into_iter().find(|grant| grant.is_from(peer, None))?;
-    let local = store.look_up(DirectoryQuery::Domain(domain.clone())).await;
-    matches!(local, Ok(DirectoryAnswer::Domain(None))).then_some(grant.name)
+    let local = store.read_nearby(queries::domain(domain.clone())).await;
+    matches!(local, Ok(None)).then_some(grant.name)
 }
 
 /// RFC 1918, RFC 6598 and RFC 4193.

@@ -4,14 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use lru::LruCache;
 use securanet_model::{
-    Answer, Command, DomainName, Freshness, GroupId, Query, Reply, StoreError, TenantId,
-    contacts::{
-        Book, BookAnswer, BookCommand, BookQuery, BookRefusal, BookReply, COMPANY_BOOK, CardTag, DEFAULT_BOOK,
-        DETAILS_BOOK, Owner,
-    },
+    Command, DomainName, Freshness, GroupId, Reply, StoreError, TenantId,
+    contacts::{Book, BookCommand, BookRefusal, BookReply, COMPANY_BOOK, CardTag, DEFAULT_BOOK, DETAILS_BOOK, Owner},
     directory::Account,
     level::Level,
     limits::DIRECTORY_LAG_MILLIS,
+    queries::{self, BookChanges},
     record,
 };
 use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
@@ -125,25 +123,14 @@ impl AddressBooks {
         Ok(())
     }
 
-    async fn query(&self, owner: BookOwner, query: BookQuery, as_of: Freshness) -> Result<BookAnswer, StoreError> {
-        self.check_level(owner)?;
-        let (group, owner) = owner.place();
-        match self.store.store().query(group, Query::Contacts(owner, query), as_of).await?.answer {
-            Answer::Contacts(answer) => Ok(answer),
-            other => Err(unexpected(other)),
-        }
-    }
-
     /// The books of an owner.
     ///
     /// # Errors
     /// [`BookError`].
     pub async fn list(&self, owner: BookOwner, as_of: Freshness) -> Result<Vec<Book>, BookError> {
-        let mut books = match self.query(owner, BookQuery::Books, as_of).await? {
-            BookAnswer::Books(books) => books,
-            BookAnswer::Refused(refusal) => return Err(refusal.into()),
-            other => return Err(unexpected(other).into()),
-        };
+        self.check_level(owner)?;
+        let (group, of) = owner.place();
+        let mut books = self.store.read_group(group, queries::books(of), as_of).await??;
         if owner.always_has(DEFAULT_BOOK) && books.iter().all(|book| book.name != DEFAULT_BOOK) {
             books.insert(0, Book { name: DEFAULT_BOOK.to_owned(), ..Book::default() });
         }
@@ -191,7 +178,7 @@ impl AddressBooks {
         let _updating = slot.updating.lock().await;
         loop {
             let position = slot.copy.read().await.position;
-            let (now, changes, has_more) = self.changes(owner, name, position, as_of).await?;
+            let BookChanges { book: now, changes, has_more } = self.changes(owner, name, position, as_of).await?;
             if position.continues_in(&now) {
                 slot.copy.write().await.apply(now, changes, has_more);
                 if !has_more {
@@ -214,11 +201,11 @@ impl AddressBooks {
         };
         let changes = self.changes(owner, name, Position::end_of(&known), as_of);
         if as_of == Freshness::Now {
-            return Ok(changes.await?.0 == known);
+            return Ok(changes.await?.book == known);
         }
         match tokio::time::timeout(SEARCH_PATIENCE, changes).await {
             Err(_) | Ok(Err(BookError::Store(_))) => Ok(true),
-            Ok(changes) => Ok(changes?.0 == known),
+            Ok(changes) => Ok(changes?.book == known),
         }
     }
 
@@ -228,14 +215,15 @@ impl AddressBooks {
         name: &str,
         after: Position,
         as_of: Freshness,
-    ) -> Result<(Book, Vec<securanet_model::contacts::CardChange>, bool), BookError> {
-        match self.query(owner, BookQuery::Changes(name.to_owned(), after.read), as_of).await? {
-            BookAnswer::Changes { book, changes, has_more } => Ok((book, changes, has_more)),
-            BookAnswer::Refused(BookRefusal::NoBook) if owner.always_has(name) => {
-                Ok((Book { name: name.to_owned(), ..Book::default() }, Vec::new(), false))
+    ) -> Result<BookChanges, BookError> {
+        self.check_level(owner)?;
+        let (group, of) = owner.place();
+        match self.store.read_group(group, queries::book_changes(of, name.to_owned(), after.read), as_of).await? {
+            Err(BookRefusal::NoBook) if owner.always_has(name) => {
+                let book = Book { name: name.to_owned(), ..Book::default() };
+                Ok(BookChanges { book, changes: Vec::new(), has_more: false })
             }
-            BookAnswer::Refused(refusal) => Err(refusal.into()),
-            other => Err(unexpected(other).into()),
+            found => Ok(found?),
         }
     }
 

@@ -17,15 +17,15 @@ use securanet_model::{
     changes::{CardOwner, Changed, Cursor, OwnedEntry},
     contacts::{BookCommand, Condition, DETAILS_BOOK, LocalEntry, account_card_name},
     level::Level,
+    queries,
     request::Topic,
-    source::{SourceAnswer, SourceQuery},
 };
 use tokio::time::{Instant, sleep};
 
 use super::{
     AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name, source_prefix, vcard::VCard,
 };
-use crate::store::client::{StoreClient, unexpected};
+use crate::store::client::StoreClient;
 
 /// Changes within this time are handled together.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -50,13 +50,9 @@ pub async fn entries(store: &StoreClient) -> Result<Vec<LocalEntry>, StoreError>
     let mut entries = Vec::new();
     let mut after = None;
     loop {
-        match store.query_source(SourceQuery::Local(after), Freshness::Now).await? {
-            SourceAnswer::Local(page, next) => {
-                entries.extend(page);
-                after = next;
-            }
-            other => return Err(unexpected(other)),
-        }
+        let (page, next) = store.read(queries::local_entries(after)).await?;
+        entries.extend(page);
+        after = next;
         if after.is_none() {
             return Ok(entries);
         }
@@ -122,7 +118,7 @@ async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<
     let mut progress = progress.filter(|progress| progress.compared_all.elapsed() < COMPARE_ALL_AFTER);
     loop {
         let Changed { rows, cursor, has_more } =
-            books.store.changed_entries(progress.map(|known| known.cursor)).await?;
+            books.store.read(queries::changed_entries(progress.map(|known| known.cursor))).await?;
         let Some((changed, known)) = rows.zip(progress) else {
             let is_complete = update_all(books).await?;
             return Ok(is_complete.then(|| Progress { cursor, compared_all: Instant::now() }));

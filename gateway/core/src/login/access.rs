@@ -16,7 +16,8 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use securanet_model::{
     AccountId, StoreError, UnixMillis,
-    directory::{DirectoryAnswer, DirectoryQuery, DirectoryReply, Verifiers},
+    directory::{DirectoryReply, Verifiers},
+    queries,
     source::{CachedVerifier, EntryId, Link, Source, SourceCommand, SourceName},
 };
 use tokio::{sync::watch, time::Instant};
@@ -252,9 +253,7 @@ impl AccessWatch {
             password_set: UnixMillis::default(),
         });
         let write = async {
-            let DirectoryAnswer::Account(Some(found)) =
-                self.client.query_directory(DirectoryQuery::AccountById(account)).await?
-            else {
+            let Some(found) = self.client.read(queries::account_by_id(account)).await? else {
                 return Ok(DirectoryReply::Done);
             };
             let credential_version = found.credential_version;

@@ -7,11 +7,12 @@ use ipnet::IpNet;
 use quick_cache::sync::Cache;
 use securanet_model::{
     AccountId, AppPasswordId, Freshness, StoreError,
-    directory::{AccountStatus, Cluster, Credentials, DirectoryAnswer, DirectoryQuery},
+    directory::{AccountStatus, Cluster, Credentials},
     limits::DIRECTORY_LAG_MILLIS,
     protection::Service,
+    queries,
     request::Topic,
-    source::{Link, LoginData, SourceAnswer, SourceName, SourceQuery},
+    source::{Link, LoginData, SourceName},
 };
 use tokio::{
     sync::{OnceCell, watch},
@@ -22,7 +23,6 @@ use tokio::{
 use super::{
     Login, LoginError, Mechanism, SaslContext,
     access::AccessWatch,
-    ask,
     credential_cache::{CredentialCache, Tag},
     encoding,
     exchange::Exchange,
@@ -30,7 +30,6 @@ use super::{
     in_time,
     linked::SourceLogins,
     login_name::{LoginName, NAME_BYTES_MAX},
-    look_up,
     password::{AppPasswordText, Password, random},
     sessions::{self, OpenSessions, Proof},
     throttle::{Attempt, Subject, Throttle},
@@ -90,6 +89,15 @@ enum Consistency {
     /// The nearest replica may answer.
     NearestReplica,
     Strong,
+}
+
+impl Consistency {
+    const fn freshness(self) -> Freshness {
+        match self {
+            Self::NearestReplica => Freshness::Within(DIRECTORY_LAG_MILLIS),
+            Self::Strong => Freshness::Now,
+        }
+    }
 }
 
 impl Authenticator {
@@ -279,31 +287,14 @@ impl Authenticator {
         {
             return self.find_with_link(name, of, seen).await;
         }
-        let query = DirectoryQuery::Credentials(name.to_owned());
-        let answer = match of {
-            Consistency::NearestReplica => look_up(&self.client, query).await?,
-            Consistency::Strong => ask(&self.client, query).await?,
-        };
-        match answer {
-            DirectoryAnswer::Credentials(credentials) => {
-                Ok(Found { credentials, link: None, sources: Vec::new(), name: name.to_owned(), seen })
-            }
-            other => Err(unexpected_response(&other)),
-        }
+        let credentials = in_time(self.client.read_as(queries::credentials(name.to_owned()), of.freshness())).await?;
+        Ok(Found { credentials, link: None, sources: Vec::new(), name: name.to_owned(), seen })
     }
 
     async fn find_with_link(&self, name: &str, of: Consistency, seen: u64) -> Result<Found, LoginError> {
-        let as_of = match of {
-            Consistency::NearestReplica => Freshness::Within(DIRECTORY_LAG_MILLIS),
-            Consistency::Strong => Freshness::Now,
-        };
-        match in_time(self.client.query_source(SourceQuery::Login(name.to_owned()), as_of)).await? {
-            SourceAnswer::Login(data) => {
-                let LoginData { credentials, link, sources } = *data;
-                Ok(Found { credentials: credentials.map(Box::new), link, sources, name: name.to_owned(), seen })
-            }
-            other => Err(unexpected_response(&DirectoryAnswer::Source(other))),
-        }
+        let LoginData { credentials, link, sources } =
+            in_time(self.client.read_as(queries::login(name.to_owned()), of.freshness())).await?;
+        Ok(Found { credentials: credentials.map(Box::new), link, sources, name: name.to_owned(), seen })
     }
 
     /// The kind of credential that the password matches, if any: from the cache, or with one computation.
@@ -455,10 +446,6 @@ pub(super) fn sign(key: &hmac::Key, what: &[u8], parts: &[&[u8]]) -> [u8; 32] {
 
 fn internal(error: impl std::fmt::Display) -> LoginError {
     StoreError::Internal(error.to_string()).into()
-}
-
-pub(super) fn unexpected_response(answer: &DirectoryAnswer) -> LoginError {
-    internal(format!("unexpected response from directory: {answer:?}"))
 }
 
 /// A SCRAM nonce: printable, without commas.

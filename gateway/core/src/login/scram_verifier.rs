@@ -3,15 +3,16 @@
 use aws_lc_rs::hmac;
 use securanet_model::{
     Address, DomainId, StoreError,
-    directory::{Cluster, DirectoryAnswer, DirectoryQuery, Page, ScramVerifier},
+    directory::{Cluster, Page, ScramVerifier},
     policy::Scope,
+    queries,
 };
 
 use super::{
     Authenticator, LoginError,
-    authenticator::{Found, sign, unexpected_response},
+    authenticator::{Found, sign},
+    in_time,
     login_name::LoginName,
-    look_up,
     password::{SALT_BYTES, SCRAM_ITERATIONS},
 };
 
@@ -38,24 +39,17 @@ impl Authenticator {
         if name.contains('@') {
             return Ok(name.to_owned());
         }
-        match look_up(&self.client, DirectoryQuery::Domains(Page { after: None, rows_max: 2 })).await? {
-            DirectoryAnswer::Domains(domains) => Ok(match domains.as_slice() {
-                [only] => {
-                    Address::new(name, only.name.clone()).map_or_else(|_| name.to_owned(), |full| full.canonical())
-                }
-                _ => name.to_owned(),
-            }),
-            other => Err(unexpected_response(&other)),
-        }
+        let domains = in_time(self.client.read_nearby(queries::domains(Page { after: None, rows_max: 2 }))).await?;
+        Ok(match domains.as_slice() {
+            [only] => Address::new(name, only.name.clone()).map_or_else(|_| name.to_owned(), |full| full.canonical()),
+            _ => name.to_owned(),
+        })
     }
 
     async fn scram_allowed(&self, domain: Option<DomainId>) -> Result<bool, LoginError> {
         // Also queried for unknown users, so that it takes the same time.
         let scope = domain.map_or(Scope::Cluster, Scope::Domain);
-        match look_up(&self.client, DirectoryQuery::Policy("login.scram".to_owned(), scope)).await? {
-            DirectoryAnswer::Policy(value) => Ok(value.is_none_or(|(value, _)| value != "false")),
-            other => Err(unexpected_response(&other)),
-        }
+        Ok(in_time(self.client.policy("login.scram", scope)).await? != "false")
     }
 
     async fn unmatchable_scram(&self, name: &str) -> Result<ScramVerifier, LoginError> {
@@ -74,12 +68,7 @@ impl Authenticator {
     }
 
     async fn query_cluster(&self) -> Result<Cluster, LoginError> {
-        match look_up(&self.client, DirectoryQuery::Cluster).await? {
-            DirectoryAnswer::Cluster(Some(cluster)) => Ok(cluster),
-            DirectoryAnswer::Cluster(None) => {
-                Err(StoreError::Unavailable("the cluster is not initialised yet".to_owned()).into())
-            }
-            other => Err(unexpected_response(&other)),
-        }
+        let cluster = in_time(self.client.read_nearby(queries::cluster())).await?;
+        cluster.ok_or_else(|| StoreError::Unavailable("the cluster is not initialised yet".to_owned()).into())
     }
 }

@@ -4,8 +4,9 @@ use std::{fmt::Write, time::Duration};
 
 use securanet_model::{
     Freshness, StoreError,
-    directory::{Account, DirectoryAnswer, DirectoryQuery},
-    screening::{GROUP, ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply, Unannounced},
+    directory::Account,
+    queries::{self, QuarantineDue},
+    screening::{GROUP, ScreeningCommand, ScreeningReply, Unannounced},
 };
 
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
         visible::visible,
     },
     metric,
-    store::client::{StoreClient, request_id, unexpected},
+    store::client::{StoreClient, request_id},
 };
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -40,19 +41,17 @@ pub async fn maintain(client: &StoreClient, is_leader: impl Fn() -> bool) {
 
 /// Returns whether it has sent notices, so that more may be due.
 async fn step(client: &StoreClient) -> Result<bool, StoreError> {
-    let due = client.query_screening(GROUP, ScreeningQuery::Due(clock::now()), Freshness::Any).await?;
-    let ScreeningAnswer::Due { has_expired, notices, size_bytes } = due else { return Err(unexpected(due)) };
+    let QuarantineDue { has_expired, notices, size_bytes } =
+        client.read_group(GROUP, queries::quarantine_due(clock::now()), Freshness::Any).await?;
     metric::quarantine_bytes(size_bytes);
     if has_expired {
         client.screening(GROUP, ScreeningCommand::Expire).await?;
     }
     let mut has_sent = false;
     for due in notices {
-        let fan_out = match client.query_directory(DirectoryQuery::AccountById(due.account)).await? {
-            DirectoryAnswer::Account(Some(account)) => {
-                Some(Box::new(notice(&account, &due).fan_out(client, &account).await?))
-            }
-            _ => None,
+        let fan_out = match client.read(queries::account_by_id(due.account)).await? {
+            Some(account) => Some(Box::new(notice(&account, &due).fan_out(client, &account).await?)),
+            None => None,
         };
         let until = due.messages.iter().map(|message| message.record.at).max().filter(|_| !due.more);
         let announce = ScreeningCommand::Announce(due.account, until.unwrap_or_else(clock::now), fan_out);

@@ -2,12 +2,9 @@
 
 use aws_lc_rs::hmac;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use securanet_model::{
-    Address, StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery},
-};
+use securanet_model::{Address, StoreError};
 
-use crate::store::client::{StoreClient, unexpected};
+use crate::store::client::StoreClient;
 
 /// The path on the HTTPS listener, which a token follows.
 pub const PATH: &str = "/unsubscribe/";
@@ -22,10 +19,7 @@ impl Tokens {
     /// # Errors
     /// [`StoreError`].
     pub async fn of(client: &StoreClient) -> Result<Self, StoreError> {
-        match client.look_up(DirectoryQuery::Cluster).await? {
-            DirectoryAnswer::Cluster(Some(cluster)) => Ok(Self::new(&cluster.login_key)),
-            other => Err(unexpected(other)),
-        }
+        Ok(Self::new(&client.read_cluster().await?.login_key))
     }
 
     fn new(login_key: &[u8; 32]) -> Self {

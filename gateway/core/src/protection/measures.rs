@@ -5,13 +5,12 @@
 
 use futures::future::join_all;
 use securanet_model::{
-    Answer, Command, Freshness, GroupId, Query, Reply, StoreError, UnixMillis,
-    directory::{Account, DirectoryAnswer, DirectoryQuery},
+    Command, Freshness, GroupId, Reply, StoreError, UnixMillis,
+    directory::Account,
     level::Level,
-    outbound::{
-        Action, Filter, ItemView, Origin, OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply, RecipientId,
-    },
+    outbound::{Action, Filter, ItemView, Origin, OutboundCommand, OutboundReply, RecipientId},
     protection::{Measure, ProtectionCommand},
+    queries,
 };
 
 use crate::{
@@ -139,8 +138,7 @@ pub async fn visit_all_mail(
 
 /// All shards, that of the account first.
 async fn shards(client: &StoreClient, account: &Account) -> Result<Vec<GroupId>, StoreError> {
-    let answer = client.look_up(DirectoryQuery::Cluster).await?;
-    let DirectoryAnswer::Cluster(Some(cluster)) = answer else { return Err(unexpected(answer)) };
+    let cluster = client.read_cluster().await?;
     let others = (1..=cluster.shards).map(GroupId::new).filter(|shard| *shard != account.group);
     Ok([account.group].into_iter().chain(others).collect())
 }
@@ -194,11 +192,8 @@ async fn visit_shard(
     let origins = [Origin::Account(account.id), Origin::Forward(account.address.clone())];
     let mut before = None;
     loop {
-        let query = Query::Outbound(OutboundQuery::Items { filter: Filter::default(), before, rows_max: 1000 });
-        let (items, next) = match client.store().query(shard, query, Freshness::Now).await?.answer {
-            Answer::Outbound(OutboundAnswer::Items(items, next)) => (items, next),
-            other => return Err(unexpected(other)),
-        };
+        let query = queries::outbound_items(Filter::default(), before, 1000);
+        let (items, next) = client.read_group(shard, query, Freshness::Now).await?;
         items.into_iter().filter(|item| origins.contains(&item.origin)).for_each(&mut each);
         before = next;
         if before.is_none() {

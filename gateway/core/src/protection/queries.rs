@@ -1,12 +1,13 @@
 //! Typed requests for protection and screening. Stores know them from level 6 on.
 
 use securanet_model::{
-    Answer, Command, Freshness, GroupId, Query, Reply, StoreError,
-    directory::{Account, DirectoryAnswer, DirectoryQuery},
+    Command, Freshness, GroupId, Reply, StoreError,
+    directory::Account,
     level::Level,
     limits::DIRECTORY_LAG_MILLIS,
-    protection::{ProtectionAnswer, ProtectionQuery, Restrictions},
-    screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply},
+    protection::Restrictions,
+    queries,
+    screening::{ScreeningCommand, ScreeningReply},
 };
 
 use crate::store::client::{StoreClient, unexpected};
@@ -24,22 +25,6 @@ impl StoreClient {
         self.store().level(group) >= Level::SCREENING
     }
 
-    /// Any query about protection.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn query_protection(
-        &self,
-        query: ProtectionQuery,
-        as_of: Freshness,
-    ) -> Result<ProtectionAnswer, StoreError> {
-        self.require_screening(GroupId::DIRECTORY)?;
-        match self.directory_as(DirectoryQuery::Protection(query), as_of).await? {
-            DirectoryAnswer::Protection(answer) => Ok(*answer),
-            other => Err(unexpected(other)),
-        }
-    }
-
     /// The restrictions of an account, at least as recent as its credential version.
     ///
     /// # Errors
@@ -52,11 +37,9 @@ impl StoreClient {
             return Ok(Restrictions::default());
         }
         for as_of in [Freshness::Within(DIRECTORY_LAG_MILLIS), Freshness::Now] {
-            match self.query_protection(ProtectionQuery::Restrictions(account.id), as_of).await? {
-                ProtectionAnswer::Restrictions(found, version) if version >= account.credential_version => {
-                    return Ok(found);
-                }
-                _ => {}
+            let (found, version) = self.read_as(queries::restrictions(account.id), as_of).await?;
+            if version >= account.credential_version {
+                return Ok(found);
             }
         }
         Err(unexpected("restrictions that are older than the account"))
@@ -70,23 +53,6 @@ impl StoreClient {
         self.require_screening(group)?;
         match self.execute_one(group, Command::Screening(command)).await?.0 {
             Reply::Screening(reply) => Ok(reply),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Queries them.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn query_screening(
-        &self,
-        group: GroupId,
-        query: ScreeningQuery,
-        as_of: Freshness,
-    ) -> Result<ScreeningAnswer, StoreError> {
-        self.require_screening(group)?;
-        match self.store().query(group, Query::Screening(query), as_of).await?.answer {
-            Answer::Screening(answer) => Ok(answer),
             other => Err(unexpected(other)),
         }
     }

@@ -11,11 +11,10 @@ use std::{
 use arc_swap::ArcSwap;
 use securanet_model::{
     AccountId, DomainId, Freshness, KeyedHash, StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery},
     limits::DIRECTORY_LAG_MILLIS,
     nodes::{Node, NodeState},
     policy::{self, Policy, Scope, protection::ALLOWED_NETWORKS},
-    protection::{ProtectionAnswer, ProtectionQuery},
+    queries,
     request::Topic,
     sending::Network,
 };
@@ -24,7 +23,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::store::client::{StoreClient, unexpected};
+use crate::store::client::StoreClient;
 
 /// A copy is read again when it is used after this time, in case the notification was late, or the query has failed.
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -165,17 +164,12 @@ impl SettingsCache {
     async fn read(&self, as_of: Freshness) -> Result<(), StoreError> {
         let key = match self.last().key {
             Some(key) => key,
-            None => match self.client.directory_as(DirectoryQuery::Cluster, as_of).await? {
-                DirectoryAnswer::Cluster(Some(cluster)) => {
-                    blake3::derive_key("securanet-mail 1 counter tags", &cluster.login_key)
-                }
-                other => return Err(unexpected(other)),
-            },
+            None => {
+                let cluster = self.client.read_cluster_as(as_of).await?;
+                blake3::derive_key("securanet-mail 1 counter tags", &cluster.login_key)
+            }
         };
-        let stored = match self.client.query_protection(ProtectionQuery::Settings, as_of).await? {
-            ProtectionAnswer::Settings(stored) => stored,
-            other => return Err(unexpected(other)),
-        };
+        let stored = self.client.read_as(queries::protection_settings(), as_of).await?;
         let domains = stored.domains.into_iter().map(|(name, id)| (name.into(), id)).collect();
         let mut settings = Settings { domains, nodes: stored.nodes, key: Some(key), ..Settings::default() };
         for (key, scope, value) in stored.policies {

@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use securanet_model::{
     Command, Epoch, Freshness, GroupId, StoreError, Token,
-    protection::{Batch, Counter, Cursor, ProtectionAnswer, ProtectionCommand, ProtectionQuery},
+    protection::{Batch, Counter, Cursor, ProtectionCommand},
+    queries,
 };
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Protection;
-use crate::{
-    clock,
-    store::client::{request_id, unexpected},
-};
+use crate::{clock, store::client::request_id};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 /// A request that takes longer has failed: clients may be waiting for their share of a limit.
@@ -94,11 +92,7 @@ impl Protection {
         let at_least = |index| Freshness::AtLeast(Token { group: GroupId::DIRECTORY, epoch: Epoch::new(0), index });
         let as_of = position.written.map_or(Freshness::Any, at_least);
         loop {
-            let query = self.client.query_protection(ProtectionQuery::Changes(position.cursor), as_of);
-            let changes = match in_time(query).await? {
-                ProtectionAnswer::Changes(changes) => changes,
-                other => return Err(unexpected(other)),
-            };
+            let changes = in_time(self.client.read_as(queries::protection_changes(position.cursor), as_of)).await?;
             let mut state = self.state.lock();
             state.counters.update(changes.counters, !changes.more, clock::now());
             state.bans.update(changes.bans);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use securanet_model::{
     AccountId, DomainId, StoreError, UnixMillis,
-    directory::{DirectoryAnswer, DirectoryQuery},
     policy::{
         self,
         protection::{
@@ -13,6 +12,7 @@ use securanet_model::{
         },
     },
     protection::{Activity, Counter, Measure, Window},
+    queries,
 };
 use tokio::time::sleep;
 
@@ -55,8 +55,7 @@ impl Protection {
         if domain.is_some_and(|domain| sign_since(UnixMillis::default(), domain).is_none()) {
             return Ok(());
         }
-        let DirectoryAnswer::Account(Some(account)) = self.client.look_up(DirectoryQuery::AccountById(id)).await?
-        else {
+        let Some(account) = self.client.read_nearby(queries::account_by_id(id)).await? else {
             return Ok(());
         };
         self.state.lock().active.entry(id).and_modify(|(domain, _)| *domain = Some(account.domain));

@@ -6,8 +6,8 @@ use securanet_model::{
     Address, Freshness, GroupId, StoreError,
     directory::{DirectoryAnswer, DirectoryQuery, ForwardingTarget},
     level::Level,
-    limits::DIRECTORY_LAG_MILLIS,
     policy::Scope,
+    queries,
     source::{
         Admission, EntryId, MailSender, RecipientRule, SenderRules, Source, SourceAnswer, SourceName, SourceQuery,
         SourceState, StoredEntry,
@@ -15,8 +15,6 @@ use securanet_model::{
 };
 
 use crate::store::client::{StoreClient, unexpected};
-
-const NEAR: Freshness = Freshness::Within(DIRECTORY_LAG_MILLIS);
 
 impl StoreClient {
     /// Whether all stores know about sources. Until then there are none, and they must not be queried.
@@ -31,7 +29,7 @@ impl StoreClient {
         self.store().level(GroupId::DIRECTORY) >= Level::SENDER_RULES
     }
 
-    /// Any query about sources.
+    /// Any query about sources, whose answer stays packed. [`Self::read_as`] returns its value.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -50,10 +48,7 @@ impl StoreClient {
         if !self.supports_sources() {
             return Ok(Vec::new());
         }
-        match self.query_source(SourceQuery::Sources, as_of).await? {
-            SourceAnswer::Sources(sources) => Ok(sources),
-            other => Err(unexpected(other)),
-        }
+        self.read_as(queries::sources(), as_of).await
     }
 
     /// The state of a source.
@@ -61,10 +56,7 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn source_state(&self, name: &SourceName, as_of: Freshness) -> Result<SourceState, StoreError> {
-        match self.query_source(SourceQuery::State(name.clone()), as_of).await? {
-            SourceAnswer::State(state) => Ok(*state),
-            other => Err(unexpected(other)),
-        }
+        self.read_as(queries::source_state(name.clone()), as_of).await
     }
 
     /// The OU in which local accounts are published.
@@ -75,10 +67,7 @@ impl StoreClient {
         if self.store().level(GroupId::DIRECTORY) < Level::SOURCES {
             return Ok(None);
         }
-        match self.query_source(SourceQuery::Publication(name.clone()), Freshness::Now).await? {
-            SourceAnswer::Publication(unit) => Ok(unit),
-            other => Err(unexpected(other)),
-        }
+        self.read(queries::publication(name.clone())).await
     }
 
     /// All entries of a source.
@@ -88,12 +77,12 @@ impl StoreClient {
     pub async fn source_entries(&self, name: &SourceName) -> Result<Vec<StoredEntry>, StoreError> {
         let mut entries: Vec<StoredEntry> = Vec::new();
         loop {
-            let query = SourceQuery::Entries(name.clone(), entries.last().map(|last| last.id.clone()));
-            match self.query_source(query, Freshness::Now).await? {
-                SourceAnswer::Entries(page) if page.is_empty() => return Ok(entries),
-                SourceAnswer::Entries(page) => entries.extend(page),
-                other => return Err(unexpected(other)),
+            let after = entries.last().map(|last| last.id.clone());
+            let page = self.read(queries::source_entries(name.clone(), after)).await?;
+            if page.is_empty() {
+                return Ok(entries);
             }
+            entries.extend(page);
         }
     }
 
@@ -110,11 +99,7 @@ impl StoreClient {
         if !self.supports_sources() {
             return Ok(RecipientRule::Normal);
         }
-        let query = SourceQuery::Recipient { address: address.clone(), sender: sender.cloned() };
-        match self.query_source(query, as_of).await? {
-            SourceAnswer::Recipient(rule) => Ok(rule),
-            other => Err(unexpected(other)),
-        }
+        self.read_as(queries::recipient_rule(address.clone(), sender.cloned()), as_of).await
     }
 
     /// What applies to one sender's mail for a local address.
@@ -131,10 +116,7 @@ impl StoreClient {
             let authenticated = sender.address.as_ref().filter(|_| sender.is_authenticated);
             return self.recipient_rule(address, authenticated, as_of).await.map(Admission::from);
         }
-        match self.query_source(SourceQuery::Admission(address.clone(), sender.clone()), as_of).await? {
-            SourceAnswer::Admission(admission) => Ok(admission),
-            other => Err(unexpected(other)),
-        }
+        self.read_as(queries::admission(address.clone(), sender.clone()), as_of).await
     }
 
     /// The rules for senders of all entries of a source.
@@ -144,12 +126,11 @@ impl StoreClient {
     pub async fn sender_rules(&self, name: &SourceName) -> Result<BTreeMap<EntryId, SenderRules>, StoreError> {
         let mut all = BTreeMap::<EntryId, _>::new();
         while self.supports_sender_rules() {
-            let query = SourceQuery::SenderRules(name.clone(), all.keys().next_back().cloned());
-            match self.query_source(query, Freshness::Now).await? {
-                SourceAnswer::SenderRules(page) if page.is_empty() => break,
-                SourceAnswer::SenderRules(page) => all.extend(page),
-                other => return Err(unexpected(other)),
+            let page = self.read(queries::sender_rules(name.clone(), all.keys().next_back().cloned())).await?;
+            if page.is_empty() {
+                break;
             }
+            all.extend(page);
         }
         Ok(all)
     }
@@ -162,10 +143,7 @@ impl StoreClient {
         if !self.supports_sender_rules() {
             return Ok(None);
         }
-        match self.query_source(SourceQuery::TrustedRoute(name.clone()), Freshness::Now).await? {
-            SourceAnswer::TrustedRoute(route) => Ok(route),
-            other => Err(unexpected(other)),
-        }
+        self.read(queries::trusted_route(name.clone())).await
     }
 
     /// For each target, the route to its mailbox if that is on Exchange.
@@ -190,14 +168,11 @@ impl StoreClient {
         }
         let addresses = targets.iter().map(|target| target.address.clone()).collect();
         let query = if is_submitted && self.supports_sender_rules() {
-            SourceQuery::RoutesOfSubmitted(addresses)
+            queries::exchange_routes_of_submitted(addresses)
         } else {
-            SourceQuery::Routes(addresses)
+            queries::exchange_routes(addresses)
         };
-        let routes = match self.query_source(query, NEAR).await? {
-            SourceAnswer::Routes(routes) => routes,
-            other => return Err(unexpected(other)),
-        };
+        let routes = self.read_nearby(query).await?;
         // Without its route, the message would be sent to the domain's MX, which is this server.
         match targets.iter().zip(&routes).find(|(target, route)| route.is_none() && target.by == target.address) {
             Some((moved, _)) => {
@@ -212,9 +187,6 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn policy(&self, key: &str, scope: Scope) -> Result<String, StoreError> {
-        match self.look_up(DirectoryQuery::Policy(key.to_owned(), scope)).await? {
-            DirectoryAnswer::Policy(value) => Ok(value.map(|(value, _)| value).unwrap_or_default()),
-            other => Err(unexpected(other)),
-        }
+        Ok(self.read_nearby(queries::policy(key, scope)).await?.map(|(value, _)| value).unwrap_or_default())
     }
 }

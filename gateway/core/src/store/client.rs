@@ -1,7 +1,6 @@
 //! Typed client for a [`Store`]: selects the group, creates the request ID and the deadline, retries, and checks the
 //! type of the reply.
 
-mod changes;
 mod typed;
 
 use std::{sync::Arc, time::Duration};
@@ -9,14 +8,15 @@ use std::{sync::Arc, time::Duration};
 use securanet_model::{
     Answer, Command, Execute, Freshness, GroupId, Query, Reply, RequestId, StoreError,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
-    delivery::{QueueAnswer, QueueCommand, QueueQuery, QueueReply},
+    delivery::{QueueCommand, QueueReply},
     directory::{Account, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     limits,
+    queries::TypedQuery,
 };
 
 use crate::{
     clock,
-    store::{Answered, Executed, Store, session_index::SessionIndex},
+    store::{Executed, Store, session_index::SessionIndex},
 };
 
 /// Pause between two attempts of a request.
@@ -129,7 +129,7 @@ impl StoreClient {
         }
     }
 
-    /// Queries one account.
+    /// Queries one account, and leaves the answer packed. [`Self::read_account`] returns its value.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -138,44 +138,7 @@ impl StoreClient {
         place: AccountLocation,
         query: AccountQuery,
     ) -> Result<AccountAnswer, StoreError> {
-        account_answer(self.answer_in_session(place, query).await?)
-    }
-
-    async fn answer_in_session(&self, place: AccountLocation, query: AccountQuery) -> Result<Answer, StoreError> {
-        let freshness =
-            self.session_index.as_ref().map_or(Freshness::Now, |session_index| session_index.freshness(place));
-        let Answered { answer, index } =
-            self.store.query(place.group, Query::Account(place.account, query), freshness).await?;
-        if let Some(session_index) = &self.session_index {
-            session_index.record(place, index);
-        }
-        Ok(answer)
-    }
-
-    /// Queries one account at the nearest replica, which is at most [`limits::DIRECTORY_LAG_MILLIS`] behind. If its
-    /// group has no majority, the answer may be older, since mail for it can be queued in another shard.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn query_nearest_replica(
-        &self,
-        place: AccountLocation,
-        query: AccountQuery,
-    ) -> Result<AccountAnswer, StoreError> {
-        account_answer(self.answer_of_nearest_replica(place, query).await?)
-    }
-
-    async fn answer_of_nearest_replica(
-        &self,
-        place: AccountLocation,
-        query: AccountQuery,
-    ) -> Result<Answer, StoreError> {
-        let ask = |freshness| self.store.query(place.group, Query::Account(place.account, query.clone()), freshness);
-        let near = match ask(Freshness::Within(limits::DIRECTORY_LAG_MILLIS)).await {
-            Err(StoreError::Unavailable(_)) => ask(Freshness::Any).await,
-            near => near,
-        };
-        Ok(near?.answer)
+        self.read_account(place, TypedQuery { query, unpack: account_answer }).await
     }
 
     /// Changes the directory.
@@ -200,33 +163,12 @@ impl StoreClient {
         }
     }
 
-    /// Queries one group's part of the queue.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn query_queue(&self, group: GroupId, query: QueueQuery) -> Result<QueueAnswer, StoreError> {
-        match self.store.query(group, Query::Queue(query), Freshness::Now).await?.answer {
-            Answer::Queue(answer) => Ok(answer),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Queries the directory with strong consistency.
+    /// Queries the directory with strong consistency, and leaves the answer packed. [`Self::read`] returns its value.
     ///
     /// # Errors
     /// [`StoreError`].
     pub async fn query_directory(&self, query: DirectoryQuery) -> Result<DirectoryAnswer, StoreError> {
         self.directory_as(query, Freshness::Now).await
-    }
-
-    /// Queries the directory at the nearest replica, which is at most [`limits::DIRECTORY_LAG_MILLIS`] behind. Before a
-    /// permanent refusal, repeat the query with [`Self::query_directory`], since the configuration may have changed a
-    /// moment ago.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn look_up(&self, query: DirectoryQuery) -> Result<DirectoryAnswer, StoreError> {
-        self.directory_as(query, Freshness::Within(limits::DIRECTORY_LAG_MILLIS)).await
     }
 
     pub(crate) async fn directory_as(
@@ -241,7 +183,7 @@ impl StoreClient {
     }
 }
 
-fn account_answer(answer: Answer) -> Result<AccountAnswer, StoreError> {
+pub(crate) fn account_answer(answer: Answer) -> Result<AccountAnswer, StoreError> {
     match answer {
         Answer::Account(answer) => Ok(answer),
         other => Err(unexpected(other)),

@@ -7,12 +7,13 @@
 
 use securanet_model::{
     MailboxId, MailboxName, StoreError,
-    account::{AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply, MessageState, UidSet},
+    account::{AccountCommand, AccountRefusal, AccountReply, UidSet},
     directory::{Account, AccountStatus, DirectoryCommand},
     limits::{self, MESSAGES_PER_REQUEST_MAX},
+    queries,
 };
 
-use crate::store::client::{AccountLocation, StoreClient, unexpected};
+use crate::store::client::{AccountLocation, StoreClient};
 
 /// Messages per step.
 pub const MESSAGES_PER_STEP: usize = limits::MESSAGES_PER_STEP as usize;
@@ -79,8 +80,7 @@ impl StoreClient {
             if !is_too_large(&reply) {
                 return Ok(reply);
             }
-            let query = AccountQuery::MailboxByName(name.clone());
-            if let AccountAnswer::Mailbox(Some(mailbox)) = self.query_account(place, query).await? {
+            if let Ok(Some(mailbox)) = self.read_account(place, queries::mailbox_by_name(name.clone())).await? {
                 self.empty_mailbox(place, mailbox.id).await?;
             }
         }
@@ -107,8 +107,7 @@ impl StoreClient {
             AccountReply::Created(mailbox) => mailbox,
             refused => return Ok(refused),
         };
-        let query = AccountQuery::MailboxByName(from.clone());
-        let AccountAnswer::Mailbox(Some(inbox)) = self.query_account(place, query).await? else {
+        let Ok(Some(inbox)) = self.read_account(place, queries::mailbox_by_name(from.clone())).await? else {
             return Ok(AccountReply::Refused(AccountRefusal::NoMailbox));
         };
         let moved =
@@ -126,7 +125,7 @@ impl StoreClient {
             if !is_too_large(&reply) {
                 return Ok(reply);
             }
-            let AccountAnswer::Mailboxes(mailboxes) = self.query_account(place, AccountQuery::Mailboxes).await? else {
+            let Ok(mailboxes) = self.read_account(place, queries::mailboxes()).await? else {
                 continue;
             };
             for mailbox in mailboxes.iter().filter(|mailbox| mailbox.messages > 0) {
@@ -177,11 +176,10 @@ impl StoreClient {
     ) -> Result<Option<AccountReply>, StoreError> {
         let mut rest = UidSet::all();
         loop {
-            let query = AccountQuery::States { mailbox, uids: rest, rows_max: limits::MESSAGES_PER_STEP };
-            let states: Vec<MessageState> = match self.query_account(place, query).await? {
-                AccountAnswer::States(states) => states,
-                AccountAnswer::Refused(refusal) => return Ok(Some(AccountReply::Refused(refusal))),
-                other => return Err(unexpected(other)),
+            let query = queries::states(mailbox, rest, limits::MESSAGES_PER_STEP);
+            let states = match self.read_account(place, query).await? {
+                Ok(states) => states,
+                Err(refusal) => return Ok(Some(AccountReply::Refused(refusal))),
             };
             let (Some(first), Some(last)) = (states.first(), states.last()) else { return Ok(None) };
             let mut steps = Steps::new(vec![UidSet::from_ranges([(first.uid, last.uid)])]);

@@ -15,9 +15,9 @@ use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
         DomainName, ReversePath, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
         dkim::{DkimAlgorithm, DkimKey, DkimState},
         outbound::{ItemView, Origin},
+        queries,
         request::Topic,
     },
     store::{Content, client::StoreClient},
@@ -167,10 +167,7 @@ impl Signer {
             }
             asked
         };
-        let answer = self.client.look_up(DirectoryQuery::DkimKeys(domain.clone())).await?;
-        let DirectoryAnswer::DkimKeys(stored) = answer else {
-            return Err(StoreError::Internal("unexpected reply from the directory group".to_owned()).into());
-        };
+        let stored = self.client.read_nearby(queries::dkim_keys(domain.clone())).await?;
         let active = stored.into_iter().filter(|key| key.state == DkimState::Active);
         let keys: Keys = active.map(opened).collect::<Result<Vec<_>, _>>()?.into();
         let mut directory = self.directory.lock();

@@ -16,11 +16,11 @@ use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
         Address, Command, DomainName, GroupId, Reply, ReversePath, StoreError, TenantId, UnixMillis,
-        directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
+        directory::{DirectoryCommand, DirectoryReply},
         outbound::{
             Acceptance, EnvelopeOptions, Notify, Origin, Outbound, OutboundCommand, OutboundRecipient, OutboundReply,
         },
-        record,
+        queries, record,
         request::Topic,
         tls_report::{TLS_COMMAND_DOMAINS_MAX, TlsCounts, TlsReport},
     },
@@ -114,9 +114,8 @@ impl TlsReporter {
 
     /// Sends the due reports.
     async fn send_due(&self) {
-        let asked = DirectoryQuery::TlsReportsDue { now: clock::now(), rows_max: REPORTS_PER_PASS };
-        let due = match self.client.query_directory(asked).await {
-            Ok(DirectoryAnswer::TlsReportsDue(due)) => due,
+        let due = match self.client.read(queries::tls_reports_due(clock::now(), REPORTS_PER_PASS)).await {
+            Ok(due) => due,
             other => {
                 tracing::debug!(?other, "query for due TLS reports failed, retrying");
                 return;
@@ -163,8 +162,7 @@ impl TlsReporter {
         if self.client.directory(take).await? != DirectoryReply::Done {
             return Ok(());
         }
-        let query = DirectoryQuery::TlsReport { day, domain: domain.clone() };
-        let DirectoryAnswer::TlsReport(Some(report)) = self.client.query_directory(query).await? else { return Ok(()) };
+        let Some(report) = self.client.read(queries::tls_report(day, domain.clone())).await? else { return Ok(()) };
         let (done, again_after) = self.send_to_all(&report).await;
         let settle = DirectoryCommand::SettleTlsReport { day, domain: domain.clone(), by: self.id, done, again_after };
         self.client.directory(settle).await.map(drop)
@@ -240,8 +238,7 @@ impl TlsReporter {
 
     /// Puts a report into the outbound queue of a group, chosen by the domain name.
     async fn enqueue(&self, report_message: &ReportMessage<'_>, to: &Address) -> Result<(), StoreError> {
-        let DirectoryAnswer::Cluster(Some(cluster)) = self.client.query_directory(DirectoryQuery::Cluster).await?
-        else {
+        let Some(cluster) = self.client.read(queries::cluster()).await? else {
             return Err(StoreError::Internal("the directory group has no cluster record".to_owned()));
         };
         let sum: u32 = report_message.domain.as_str().bytes().map(u32::from).sum();

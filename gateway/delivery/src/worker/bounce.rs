@@ -16,7 +16,7 @@ use securanet_gateway::{
     model::{
         Address, ReversePath, StoreError, TenantId, UnixMillis,
         content::{Ingested, NewMessage},
-        directory::{Destinations, DirectoryAnswer, DirectoryQuery, Resolution},
+        directory::{Destinations, DirectoryQuery, Resolution},
         limits::ACCEPTED_OUTBOUND_MAX,
         outbound::{
             Acceptance, EnvelopeOptions, ItemView, Notice, Notify, Origin, Outbound, OutboundCommand,
@@ -188,10 +188,7 @@ async fn find(core: &Core, sender: &ReversePath, queued: UnixMillis) -> Result<S
 /// Restores an address that this cluster rewrote (SRS). Its age is checked against the time when the message was
 /// queued, so that long retries do not prevent the DSN.
 async fn restore(core: &Core, address: &Address, queued: UnixMillis) -> Result<Option<Address>, StoreError> {
-    match core.client.look_up(DirectoryQuery::Cluster).await? {
-        DirectoryAnswer::Cluster(Some(cluster)) => Ok(Srs::new(&cluster.login_key).restore(address, queued).ok()),
-        other => Err(StoreError::Internal(format!("unexpected reply to a cluster query: {other:?}"))),
-    }
+    Ok(Srs::new(&core.client.read_cluster().await?.login_key).restore(address, queued).ok())
 }
 
 /// Composes the DSN; `None` if there is no recipient for it.
@@ -253,15 +250,8 @@ async fn for_postmaster(
     view: &ItemView,
     positions: &[u32],
 ) -> Result<Option<Acceptance>, StoreError> {
-    let policy = DirectoryQuery::Policy(DOUBLE_BOUNCE.to_owned(), Scope::Cluster);
-    match core.client.look_up(policy).await? {
-        DirectoryAnswer::Policy(Some((value, _))) if value == "postmaster" => {}
-        DirectoryAnswer::Policy(_) => return Ok(None),
-        other => {
-            return Err(StoreError::Internal(format!(
-                "unexpected reply to a query of policy {DOUBLE_BOUNCE}: {other:?}"
-            )));
-        }
+    if core.client.policy(DOUBLE_BOUNCE, Scope::Cluster).await? != "postmaster" {
+        return Ok(None);
     }
     let is_enough = |found: &Resolution| matches!(found, Resolution::Local(_));
     let found = Lookup::postmaster(core.client.resolve(DirectoryQuery::ResolvePostmaster, is_enough).await?)

@@ -10,9 +10,9 @@ use securanet_gateway::{
     model::{
         Command, Reply, StoreError,
         content::Ingested,
-        directory::{DirectoryAnswer, DirectoryQuery},
         limits::RECIPIENTS_MAX,
         outbound::{Acceptance, Origin, Outbound, OutboundCommand, OutboundReply, Taken},
+        queries,
     },
 };
 
@@ -99,16 +99,10 @@ impl Delivery<'_> {
     }
 
     async fn is_local(&self, domain: &securanet_gateway::model::DomainName) -> Result<bool, StoreError> {
-        match self.core.client.look_up(DirectoryQuery::Domain(domain.clone())).await? {
-            DirectoryAnswer::Domain(domain) => Ok(domain.is_some()),
-            other => Err(unexpected_reply(&other)),
-        }
+        Ok(self.core.client.read_nearby(queries::domain(domain.clone())).await?.is_some())
     }
 
     async fn srs(&self) -> Result<Srs, StoreError> {
-        match self.core.client.look_up(DirectoryQuery::Cluster).await? {
-            DirectoryAnswer::Cluster(Some(cluster)) => Ok(Srs::new(&cluster.login_key)),
-            other => Err(unexpected_reply(&other)),
-        }
+        Ok(Srs::new(&self.core.client.read_cluster().await?.login_key))
     }
 }

@@ -14,16 +14,16 @@ use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     mail::local_delivery::{
-        Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_over_quota_permanent,
-        is_role, over_quota_policy, quota_account,
+        Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_role, quota_account,
     },
     model::{
         Address, Command, Freshness, GroupId, Reply, ReversePath, StoreError, TenantId,
         account::AccountRefusal,
         content::Ingested,
-        directory::{Destinations, DirectoryAnswer, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
+        directory::{Destinations, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
         limits,
         outbound::{LOCAL_DESTINATION, Origin, Outcome, Taken},
+        queries,
         source::{MailSender, RecipientRule},
     },
     store::Content,
@@ -182,10 +182,9 @@ impl Delivery<'_> {
             return Ok(Ok(found));
         }
         let sender = match (&view.origin, &view.sender) {
-            (Origin::Account(id), _) => match client.look_up(DirectoryQuery::AccountById(*id)).await? {
-                DirectoryAnswer::Account(account) => account.map(|account| account.address),
-                other => return Err(unexpected_reply(&other)),
-            },
+            (Origin::Account(id), _) => {
+                client.read_nearby(queries::account_by_id(*id)).await?.map(|account| account.address)
+            }
             (_, ReversePath::Address(sender)) => Some(sender.clone()),
             (_, ReversePath::Null | ReversePath::Literal(_)) => None,
         };
@@ -247,7 +246,7 @@ impl Delivery<'_> {
         let Some(account) = found.accounts.first() else {
             return Err(unexpected_reply(&"over quota without an account"));
         };
-        let permanent = is_over_quota_permanent(&self.core.client.look_up(over_quota_policy(account)).await?);
+        let permanent = self.core.client.is_over_quota_permanent(account).await?;
         let outcome = if permanent { Outcome::Permanent } else { Outcome::TemporaryAnswer };
         Ok(local_verdict(outcome, (if permanent { 5 } else { 4 }, 2, 2), "mailbox full"))
     }

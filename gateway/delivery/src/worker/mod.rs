@@ -61,8 +61,8 @@ use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
         GroupId, UnixMillis,
-        directory::{DirectoryAnswer, DirectoryQuery},
         outbound::{ItemView, Origin, Taken, WorkerId},
+        queries,
     },
     protection::Protection,
     store::{BoxFuture, client::StoreClient},
@@ -256,14 +256,14 @@ impl Core {
     /// The number of shard groups; `None` if the node drains before the directory group responds.
     async fn shards(&self) -> Option<u32> {
         loop {
-            let asked = self.client.query_directory(DirectoryQuery::Cluster);
+            let asked = self.client.read(queries::cluster());
             let answered = tokio::select! {
                 answered = asked => answered,
                 () = self.shutdown.draining() => return None,
             };
             match answered {
-                Ok(DirectoryAnswer::Cluster(Some(cluster))) => return Some(cluster.shards),
-                Ok(_) => {}
+                Ok(Some(cluster)) => return Some(cluster.shards),
+                Ok(None) => {}
                 Err(error) => tracing::debug!(%error, "directory group not available yet, retrying"),
             }
             tokio::select! {

@@ -13,11 +13,12 @@ use std::{
 
 use securanet_gateway::{
     model::{
-        Answer, Command, Epoch, Freshness, GroupId, Query, Reply, StoreError, Token, UnixMillis, limits,
+        Command, Epoch, Freshness, GroupId, Query, Reply, StoreError, Token, UnixMillis, limits,
         outbound::{
-            DueCursor, DueDestination, ItemView, OutboundAnswer, OutboundCommand, OutboundDepth, OutboundQuery,
-            OutboundReply, RecipientId, Taken, Timer, WorkerId,
+            DueCursor, DueDestination, ItemView, OutboundCommand, OutboundDepth, OutboundReply, RecipientId, Taken,
+            Timer, WorkerId,
         },
+        queries::{self, TypedQuery},
     },
     store::client::StoreClient,
 };
@@ -167,15 +168,11 @@ impl Queue {
         }
     }
 
-    async fn query(&self, query: OutboundQuery) -> Result<OutboundAnswer, StoreError> {
+    async fn read<T>(&self, query: TypedQuery<Query, T>) -> Result<T, StoreError> {
         let late = |_| StoreError::Unavailable("query timed out".to_owned());
         let index = self.changed.load(Ordering::Relaxed);
         let freshness = Freshness::AtLeast(Token { group: self.group, epoch: Epoch::new(0), index });
-        let asked = timeout(ASK_TIMEOUT, self.client.store().query(self.group, Query::Outbound(query), freshness));
-        match asked.await.map_err(late)??.answer {
-            Answer::Outbound(answer) => Ok(answer),
-            other => Err(unexpected_reply(other)),
-        }
+        timeout(ASK_TIMEOUT, self.client.read_group(self.group, query, freshness)).await.map_err(late)?
     }
 
     /// A page of due recipients.
@@ -186,26 +183,17 @@ impl Queue {
         destinations_max: u32,
         rows_max: u32,
     ) -> Result<(Vec<DueDestination>, Option<DueCursor>), StoreError> {
-        match self.query(OutboundQuery::Due { now, after, destinations_max, rows_max }).await? {
-            OutboundAnswer::Due(page, next) => Ok((page, next)),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_due(now, after, destinations_max, rows_max)).await
     }
 
     /// Due timers.
     pub(crate) async fn timers(&self, now: UnixMillis, rows_max: u32) -> Result<Vec<Timer>, StoreError> {
-        match self.query(OutboundQuery::Timers { now, rows_max }).await? {
-            OutboundAnswer::Timers(timers) => Ok(timers),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_timers(now, rows_max)).await
     }
 
     /// An item without its recipients.
     pub(crate) async fn envelope(&self, item: u64) -> Result<Option<Box<ItemView>>, StoreError> {
-        match self.query(OutboundQuery::Envelope(item)).await? {
-            OutboundAnswer::Item(view) => Ok(view),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_envelope(item)).await
     }
 
     /// The header fields with the results of an item's checks.
@@ -213,25 +201,16 @@ impl Queue {
         if !self.client.supports_screening(self.group) {
             return Ok(String::new());
         }
-        match self.query(OutboundQuery::Fields(item)).await? {
-            OutboundAnswer::Fields(fields) => Ok(fields),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_fields(item)).await
     }
 
     /// An item with its recipients.
     pub(crate) async fn item(&self, item: u64) -> Result<Option<Box<ItemView>>, StoreError> {
-        match self.query(OutboundQuery::Item(item)).await? {
-            OutboundAnswer::Item(view) => Ok(view),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_item(item)).await
     }
 
     /// Counters of the queue.
     pub(crate) async fn depth(&self) -> Result<OutboundDepth, StoreError> {
-        match self.query(OutboundQuery::Depth).await? {
-            OutboundAnswer::Depth(depth) => Ok(depth),
-            other => Err(unexpected_reply(other)),
-        }
+        self.read(queries::outbound_depth()).await
     }
 }

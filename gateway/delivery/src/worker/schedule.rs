@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use securanet_gateway::{
     model::{
         AccountId, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
         outbound::{Origin, Schedule},
         policy::{Scope, seconds_of},
+        queries,
         request::Topic,
     },
     store::client::StoreClient,
@@ -76,11 +76,10 @@ impl Schedules {
     }
 
     async fn times(&self, key: &str, scope: Scope) -> Result<Vec<u32>, StoreError> {
-        match self.client.look_up(DirectoryQuery::Policy(key.to_owned(), scope)).await? {
-            DirectoryAnswer::Policy(Some((value, _))) => seconds_of(&value)
-                .ok_or_else(|| StoreError::Internal(format!("policy {key}: {value:?} is not a list of durations"))),
-            other => Err(StoreError::Internal(format!("unexpected reply to a query of policy {key}: {other:?}"))),
-        }
+        let policy = self.client.read_nearby(queries::policy(key, scope)).await?;
+        let (value, _) = policy.ok_or_else(|| StoreError::Internal(format!("unknown policy {key}")))?;
+        seconds_of(&value)
+            .ok_or_else(|| StoreError::Internal(format!("policy {key}: {value:?} is not a list of durations")))
     }
 }
 

@@ -7,10 +7,11 @@ use std::{
 };
 
 use securanet_gateway::model::{
-    Answer, Freshness, Query, StoreError,
-    outbound::{OutboundAnswer, OutboundQuery, OutboundRecipient, Outcome, RecipientId, State},
+    Freshness, StoreError,
+    outbound::{OutboundRecipient, Outcome, RecipientId, State},
+    queries,
 };
-use securanet_gateway::store::Answered;
+
 use tokio::time::Instant;
 
 use super::{
@@ -144,14 +145,10 @@ impl Connection {
         if !matches!(error, StoreError::NotFound) {
             return false;
         }
-        let query = Query::Outbound(OutboundQuery::Item(job.head.view.item));
-        match self.core.client.store().query(job.handle.group, query, Freshness::Now).await {
-            Ok(Answered { answer: Answer::Outbound(OutboundAnswer::Item(item)), .. }) => {
-                let has_ended = |state| matches!(state, State::Delivered | State::Failed | State::Cancelled);
-                item.is_none_or(|item| item.recipients.iter().all(|recipient| has_ended(recipient.state)))
-            }
-            _ => false,
-        }
+        let query = queries::outbound_item(job.head.view.item);
+        let Ok(item) = self.core.client.read_group(job.handle.group, query, Freshness::Now).await else { return false };
+        let has_ended = |state| matches!(state, State::Delivered | State::Failed | State::Cancelled);
+        item.is_none_or(|item| item.recipients.iter().all(|recipient| has_ended(recipient.state)))
     }
 
     /// Records the final results of a transaction. The others are recorded in the attempt and left to the next host.

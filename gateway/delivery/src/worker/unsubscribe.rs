@@ -7,7 +7,7 @@ use securanet_gateway::{
     model::{
         Address, Freshness, StoreError,
         outbound::{Origin, ROUTE_PREFIX, Taken},
-        protection::{ProtectionAnswer, ProtectionQuery},
+        queries,
     },
 };
 
@@ -28,8 +28,8 @@ impl Unsubscribe {
     /// `None` unless a list forwards the message.
     pub(super) async fn of(core: &Core, origin: &Origin) -> Result<Option<Self>, StoreError> {
         let (Origin::Forward(list), true) = (origin, core.client.supports_protection()) else { return Ok(None) };
-        let answer = core.client.query_protection(ProtectionQuery::List(list.clone()), Freshness::Any).await?;
-        let ProtectionAnswer::List(Some((owner, is_managed))) = answer else { return Ok(None) };
+        let found = core.client.read_as(queries::list_without_members(list.clone()), Freshness::Any).await?;
+        let Some((owner, is_managed)) = found else { return Ok(None) };
         if let Some(origin) = core.web_origin.clone().filter(|_| !is_managed) {
             return Ok(Some(Self::Link {
                 list: list.clone(),

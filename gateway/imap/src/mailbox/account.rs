@@ -5,10 +5,11 @@ use securanet_gateway::{
     model::{
         AccountId, MailboxId, MailboxName, ModSeq, StoreError, TenantId,
         account::{
-            AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply, Changes, MailboxInfo, Message,
-            MessageState, PageQuery, QuotaUsage, UidSet,
+            AccountCommand, AccountQuery, AccountRefusal, AccountReply, Changes, MailboxInfo, Message, MessageState,
+            QuotaUsage, UidSet,
         },
         level::Level,
+        queries::{self, TypedQuery},
     },
     store::{client::StoreClient, message_list::OpenError, steps::Steps},
 };
@@ -36,11 +37,9 @@ impl Account {
         self.store.store().level(self.login.place.group) >= level
     }
 
-    async fn query(&self, query: AccountQuery) -> Result<AccountAnswer, CommandError> {
-        match self.store.query_account(self.login.place, query).await? {
-            AccountAnswer::Refused(refusal) => Err(refusal.into()),
-            answer => Ok(answer),
-        }
+    /// Reads from the account; returns refusals as errors.
+    async fn read<T>(&self, query: TypedQuery<AccountQuery, Result<T, AccountRefusal>>) -> Result<T, CommandError> {
+        Ok(self.store.read_account(self.login.place, query).await??)
     }
 
     /// Changes the account; returns refusals as errors.
@@ -69,18 +68,12 @@ impl Account {
 
     /// All mailboxes, sorted by name.
     pub(crate) async fn mailboxes(&self) -> Result<Vec<MailboxInfo>, CommandError> {
-        match self.query(AccountQuery::Mailboxes).await? {
-            AccountAnswer::Mailboxes(mailboxes) => Ok(mailboxes),
-            _ => Err(unexpected_reply()),
-        }
+        self.read(queries::mailboxes()).await
     }
 
     /// Subscribed names without a mailbox, sorted.
     pub(crate) async fn dangling_subscriptions(&self) -> Result<Vec<MailboxName>, CommandError> {
-        match self.query(AccountQuery::DanglingSubscriptions).await? {
-            AccountAnswer::Names(names) => Ok(names),
-            _ => Err(unexpected_reply()),
-        }
+        self.read(queries::dangling_subscriptions()).await
     }
 
     /// One mailbox. `None` is reliable: if it is not found, the query is repeated on current data, because another
@@ -96,19 +89,12 @@ impl Account {
     }
 
     async fn mailbox_as_seen(&self, name: &MailboxName) -> Result<Option<MailboxInfo>, CommandError> {
-        match self.query(AccountQuery::MailboxByName(name.clone())).await? {
-            AccountAnswer::Mailbox(mailbox) => Ok(mailbox.map(|mailbox| *mailbox)),
-            _ => Err(unexpected_reply()),
-        }
+        Ok(self.read(queries::mailbox_by_name(name.clone())).await?.map(|mailbox| *mailbox))
     }
 
     /// The mailbox that a session has selected.
     pub(crate) async fn open_mailbox(&self, mailbox: MailboxId) -> Result<MailboxInfo, CommandError> {
-        match self.query(AccountQuery::MailboxById(mailbox)).await? {
-            AccountAnswer::Mailbox(Some(mailbox)) => Ok(*mailbox),
-            AccountAnswer::Mailbox(None) => Err(AccountRefusal::NoMailbox.into()),
-            _ => Err(unexpected_reply()),
-        }
+        Ok(*self.read(queries::mailbox_by_id(mailbox)).await?.ok_or(AccountRefusal::NoMailbox)?)
     }
 
     /// Changes in a mailbox after a mod-sequence; `None` if they do not fit into one response.
@@ -118,10 +104,7 @@ impl Account {
 
     /// Flags of messages, ascending, as many as fit into one response. Empty only if there are none.
     pub(crate) async fn states(&self, mailbox: MailboxId, uids: UidSet) -> Result<Vec<MessageState>, CommandError> {
-        match self.query(AccountQuery::Page(PageQuery::States { mailbox, uids })).await? {
-            AccountAnswer::States(states) => Ok(states),
-            _ => Err(unexpected_reply()),
-        }
+        self.read(queries::page_of_states(mailbox, uids)).await
     }
 
     /// Messages, ascending, as many as fit into one response. Empty only if there are none.
@@ -131,18 +114,12 @@ impl Account {
         uids: UidSet,
         with_summary: bool,
     ) -> Result<Vec<Message>, CommandError> {
-        match self.query(AccountQuery::Page(PageQuery::Messages { mailbox, uids, with_summary })).await? {
-            AccountAnswer::Messages(messages) => Ok(messages),
-            _ => Err(unexpected_reply()),
-        }
+        self.read(queries::page_of_messages(mailbox, uids, with_summary)).await
     }
 
     /// Usage and quota of the account.
     pub(crate) async fn quota(&self) -> Result<QuotaUsage, CommandError> {
-        match self.query(AccountQuery::Quota).await? {
-            AccountAnswer::Quota(usage) => Ok(usage),
-            _ => Err(unexpected_reply()),
-        }
+        self.read(queries::quota()).await
     }
 }
 

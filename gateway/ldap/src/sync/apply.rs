@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use securanet_gateway::{
     clock,
     model::{
-        Address, Command, Freshness, GroupId, Reply, StoreError,
+        Address, Command, GroupId, Reply, StoreError,
         account::{AccountCommand, AccountReply},
         directory::{DirectoryReply, Quota},
         outbound::WorkerId,
         policy::Scope,
-        record,
+        queries, record,
         source::{
-            EntryId, EntryValues, RETENTION, Relations, SenderRules, Source, SourceAnswer, SourceCommand, SourceQuery,
-            StoredEntry, SyncChange, SyncReport,
+            EntryId, EntryValues, RETENTION, Relations, SenderRules, Source, SourceCommand, StoredEntry, SyncChange,
+            SyncReport,
         },
     },
     store::client::{AccountLocation, StoreClient},
@@ -159,12 +159,8 @@ impl Run<'_> {
     async fn existing(&self, addresses: Vec<Address>) -> Result<Existing, StoreError> {
         let mut existing = Existing::new();
         for some in addresses.chunks(ADDRESSES_PER_QUERY) {
-            match self.store.query_source(SourceQuery::Existing(some.to_vec()), Freshness::Now).await? {
-                SourceAnswer::Existing(found) => {
-                    existing.extend(found.into_iter().map(|(address, of)| (address.canonical(), of)))
-                }
-                other => return Err(StoreError::Internal(format!("unexpected response to Existing query: {other:?}"))),
-            }
+            let found = self.store.read(queries::existing_addresses(some.to_vec())).await?;
+            existing.extend(found.into_iter().map(|(address, of)| (address.canonical(), of)));
         }
         Ok(existing)
     }

@@ -3,11 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use securanet_gateway::{
-    model::{
-        Address, DomainName, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery, Page},
-        source::Exchange,
-    },
+    model::{Address, DomainName, StoreError, directory::Page, queries, source::Exchange},
     store::client::StoreClient,
 };
 
@@ -25,10 +21,7 @@ impl Domains {
         let mut local = BTreeSet::new();
         let mut after = None;
         loop {
-            let page = match store.query_directory(DirectoryQuery::Domains(Page { after, rows_max: 1000 })).await? {
-                DirectoryAnswer::Domains(page) => page,
-                other => return Err(StoreError::Internal(format!("unexpected response to Domains query: {other:?}"))),
-            };
+            let page = store.read(queries::domains(Page { after, rows_max: 1000 })).await?;
             let Some(last) = page.last() else {
                 return Ok(Self { local, second_names: exchange.second_names.clone() });
             };

@@ -7,7 +7,8 @@ use securanet_gateway::{
     mail::line_endings::LineEndings,
     model::{
         EmailId, MailboxId, MailboxName, StoreError, Uid,
-        account::{AccountAnswer, AccountQuery, UidSet},
+        account::{AccountRefusal, UidSet},
+        queries,
     },
     store::{
         Content,
@@ -292,21 +293,16 @@ impl From<End> for Fault {
 
 /// The INBOX and its messages.
 async fn list(client: &StoreClient, place: AccountLocation) -> Result<(MailboxId, Maildrop), StoreError> {
-    let query = AccountQuery::MailboxByName(MailboxName::inbox());
-    let mailbox = match with_timeout(client.query_account(place, query)).await? {
-        AccountAnswer::Mailbox(Some(mailbox)) => mailbox.id,
-        AccountAnswer::Refused(why) => return Err(StoreError::Unavailable(why.to_string())),
-        _ => return Err(StoreError::Damaged("the account has no INBOX".to_owned())),
-    };
+    let refused = |why: AccountRefusal| StoreError::Unavailable(why.to_string());
+    let query = queries::mailbox_by_name(MailboxName::inbox());
+    let inbox = with_timeout(client.read_account(place, query)).await?.map_err(refused)?;
+    let mailbox = inbox.ok_or_else(|| StoreError::Damaged("the account has no INBOX".to_owned()))?.id;
     let mut messages = Vec::new();
     let mut from = Uid::FIRST;
     while messages.len() < MESSAGES_MAX {
         let uids = UidSet::from_ranges([(from, Uid::new(u32::MAX))]);
-        let query = AccountQuery::Messages { mailbox, uids, with_summary: false, rows_max: ROWS_MAX };
-        let page = match with_timeout(client.query_account(place, query)).await? {
-            AccountAnswer::Messages(page) => page,
-            other => return Err(StoreError::Unavailable(format!("unexpected response to Messages query: {other:?}"))),
-        };
+        let query = queries::messages(mailbox, uids, false, ROWS_MAX);
+        let page = with_timeout(client.read_account(place, query)).await?.map_err(refused)?;
         messages.extend(page.iter().map(|message| (message.state.uid, message.state.email, message.size_bytes)));
         match page.last() {
             Some(last) if last.state.uid < Uid::new(u32::MAX) => from = last.state.uid.next(),

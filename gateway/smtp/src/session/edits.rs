@@ -10,7 +10,8 @@ use securanet_gateway::{
     model::{
         Address, StoreError, TenantId,
         content::{HeaderChange, Ingested},
-        directory::{DirectoryAnswer, DirectoryQuery, ForwardingTarget},
+        directory::ForwardingTarget,
+        queries,
         screening::Action,
     },
     store::origin::Origin,
@@ -215,8 +216,8 @@ impl Editor<'_> {
         let recipients = &self.commit.smtp.recipients;
         let submitter = original.submitter.as_deref();
         if let (ForwardPath::Address(address), None) = (&rcpt.recipient, submitter) {
-            let domain = self.commit.smtp.store.look_up(DirectoryQuery::Domain(address.domain().clone())).await;
-            if matches!(domain.map_err(|error| store_error::of_store(&error))?, DirectoryAnswer::Domain(None))
+            let domain = self.commit.smtp.store.read_nearby(queries::domain(address.domain().clone())).await;
+            if domain.map_err(|error| store_error::of_store(&error))?.is_none()
                 && let Some(target) = forwarded_by_first(original, address)
             {
                 let onward = recipients.forwarded_recipients(vec![target], &mail.sender, false).await;

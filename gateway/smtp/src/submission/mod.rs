@@ -18,10 +18,9 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use securanet_gateway::{
     login::{Authenticator, Login},
     model::{
-        AccountId, Address, GroupId, ReversePath, StoreError, TenantId,
-        directory::{DirectoryAnswer, DirectoryQuery},
-        limits,
+        AccountId, Address, GroupId, ReversePath, StoreError, TenantId, limits,
         outbound::Origin,
+        queries,
         sending::{CertificateDigest, RelayGrant, SenderPermission},
     },
     store::client::StoreClient,
@@ -149,7 +148,8 @@ impl Submission {
         sender: &ReversePath,
     ) -> Result<Result<Submitter, SenderRefusal>, StoreError> {
         let is_from = |grant: &RelayGrant| grant.is_from(client.peer, client.certificate.as_ref());
-        let grants: Vec<RelayGrant> = self.relays().await?.into_iter().filter(is_from).collect();
+        let grants: Vec<RelayGrant> =
+            self.store.read_nearby(queries::relay_grants()).await?.into_iter().filter(is_from).collect();
         if grants.is_empty() {
             return Ok(Err(SenderRefusal::LoginRequired));
         }
@@ -178,18 +178,8 @@ impl Submission {
         if self.limits.take(subject, limit, Instant::now()) { Ok(()) } else { Err(rate_limited("recipients")) }
     }
 
-    async fn relays(&self) -> Result<Vec<RelayGrant>, StoreError> {
-        match self.store.look_up(DirectoryQuery::RelayGrants).await? {
-            DirectoryAnswer::RelayGrants(grants) => Ok(grants),
-            other => Err(StoreError::Internal(format!("unexpected response to RelayGrants query: {other:?}"))),
-        }
-    }
-
     async fn tenant(&self, address: &Address) -> Result<Option<TenantId>, StoreError> {
-        match self.store.look_up(DirectoryQuery::Domain(address.domain().clone())).await? {
-            DirectoryAnswer::Domain(domain) => Ok(domain.map(|domain| domain.tenant)),
-            other => Err(StoreError::Internal(format!("unexpected response to Domain query: {other:?}"))),
-        }
+        Ok(self.store.read_nearby(queries::domain(address.domain().clone())).await?.map(|domain| domain.tenant))
     }
 
     /// Devices have no shard: the mail of each grant is queued in a shard picked by its name.
@@ -202,10 +192,7 @@ impl Submission {
     }
 
     async fn ask_shards(&self) -> Result<u32, StoreError> {
-        match self.store.look_up(DirectoryQuery::Cluster).await? {
-            DirectoryAnswer::Cluster(Some(cluster)) => Ok(cluster.shards),
-            other => Err(StoreError::Internal(format!("unexpected response to Cluster query: {other:?}"))),
-        }
+        Ok(self.store.read_cluster().await?.shards)
     }
 }
 

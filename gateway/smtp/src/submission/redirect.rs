@@ -5,10 +5,7 @@
 //! send as it: otherwise any user could write in the name of a colleague. The domain of From never signs such mail,
 //! because its content is not checked.
 
-use securanet_gateway::model::{
-    Address, DomainName, StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery},
-};
+use securanet_gateway::model::{Address, DomainName, StoreError, queries};
 
 use super::submitter::{Principal, Submitter};
 
@@ -47,10 +44,8 @@ impl<'a> Redirect<'a> {
     async fn is_local(&self, domain: &DomainName) -> Result<bool, StoreError> {
         let parent = |domain: &DomainName| DomainName::parse(domain.as_str().split_once('.')?.1).ok();
         for domain in std::iter::successors(Some(domain.clone()), parent).take(DOMAINS_MAX) {
-            match self.submitter.store.look_up(DirectoryQuery::Domain(domain)).await? {
-                DirectoryAnswer::Domain(None) => {}
-                DirectoryAnswer::Domain(Some(_)) => return Ok(true),
-                other => return Err(StoreError::Internal(format!("unexpected response to Domain query: {other:?}"))),
+            if self.submitter.store.read_nearby(queries::domain(domain)).await?.is_some() {
+                return Ok(true);
             }
         }
         Ok(false)

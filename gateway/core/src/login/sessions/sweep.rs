@@ -11,21 +11,18 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use securanet_model::{
-    AccountId, Answer, Epoch, Freshness, GroupId, Query, StoreError,
+    AccountId, Epoch, Freshness, GroupId, Query, StoreError,
     changes::{ACCOUNTS_MAX, APP_PASSWORDS_POLICY, Access, AccountAccess, Cursor},
-    directory::{DirectoryAnswer, DirectoryQuery},
     level::Level,
     policy::Scope,
+    queries::{self, TypedQuery},
     request::Token,
 };
 
 use super::{OpenSessions, SweepNumber};
 use crate::{
     login::{credential_cache::CredentialCache, in_time},
-    store::{
-        Answered,
-        client::{StoreClient, unexpected},
-    },
+    store::{Answered, client::StoreClient},
 };
 
 /// Pause before a failed query is repeated.
@@ -48,7 +45,7 @@ impl Sweep<'_> {
             self.query_one_by_one().await;
             return None;
         }
-        let changed = until_answered(|| self.client.changed_access(after)).await;
+        let changed = until_answered(|| self.client.read(queries::changed_access(after))).await;
         let unchecked = match changed.rows {
             Some(rows) => {
                 rows.into_iter().for_each(|row| self.apply(row));
@@ -57,7 +54,8 @@ impl Sweep<'_> {
             None => self.all_accounts(),
         };
         for accounts in unchecked.chunks(ACCOUNTS_MAX) {
-            until_answered(|| self.client.access_of(accounts)).await.into_iter().for_each(|row| self.apply(row));
+            let rows = until_answered(|| self.client.read(queries::access_of(accounts.to_vec()))).await;
+            rows.into_iter().for_each(|row| self.apply(row));
         }
         Some(changed.cursor)
     }
@@ -89,20 +87,21 @@ impl Sweep<'_> {
 
     /// Queries and applies one account; returns the index that the replica had applied.
     async fn query_one(&self, id: AccountId, as_of: Freshness) -> Result<u64, StoreError> {
-        let query = Query::Directory(DirectoryQuery::AccountById(id));
+        let TypedQuery { query, unpack } = queries::account_by_id(id);
+        let query = Query::Directory(query);
         let Answered { answer, index } = in_time(self.client.store().query(GroupId::DIRECTORY, query, as_of)).await?;
-        let Answer::Directory(DirectoryAnswer::Account(account)) = answer else { return Err(unexpected(answer)) };
+        let account = unpack(answer)?;
         let is_allowed = !self.logins.has_by_app_password(id) || self.allows_app_passwords(id, index).await?;
         self.apply((id, account.map(|account| Access::of(&account, is_allowed))));
         Ok(index)
     }
 
     async fn allows_app_passwords(&self, id: AccountId, index: u64) -> Result<bool, StoreError> {
-        let query = DirectoryQuery::Policy(APP_PASSWORDS_POLICY.to_owned(), Scope::Account(id));
-        match in_time(self.client.directory_as(query, at_least(index))).await? {
-            DirectoryAnswer::Policy(Some((value, _))) => Ok(value == "true"),
-            other => Err(unexpected(other)),
-        }
+        let query = queries::policy(APP_PASSWORDS_POLICY, Scope::Account(id));
+        let policy = in_time(self.client.read_as(query, at_least(index))).await?;
+        let (value, _) =
+            policy.ok_or_else(|| StoreError::Internal(format!("unknown policy {APP_PASSWORDS_POLICY}")))?;
+        Ok(value == "true")
     }
 }
 

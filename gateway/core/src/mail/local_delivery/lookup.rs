@@ -1,17 +1,19 @@
 //! Interprets the directory's responses about a recipient: role addresses, and whose quota applies.
 
 use securanet_model::{
-    Address,
-    directory::{Destinations, DirectoryAnswer, DirectoryQuery, LocalRecipient, Resolution},
+    Address, StoreError,
+    directory::{Destinations, LocalRecipient, Resolution},
     policy::Scope,
 };
+
+use crate::store::client::StoreClient;
 
 /// The result of resolving an address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lookup {
     /// Its accounts and forwarding targets.
     Found(Destinations),
-    /// The cluster's postmaster gets the mail: pass the response to [`DirectoryQuery::ResolvePostmaster`] to
+    /// The cluster's postmaster gets the mail: pass the response to [`securanet_model::queries::resolve_postmaster`] to
     /// [`Lookup::postmaster`].
     Postmaster,
     /// The mail cannot be delivered here.
@@ -78,14 +80,17 @@ pub fn quota_account<'a>(
     (!is_role && forwarders.all(|by| *by == account.address)).then_some(account)
 }
 
-/// The query for [`is_over_quota_permanent`].
-#[must_use]
-pub fn over_quota_policy(account: &LocalRecipient) -> DirectoryQuery {
-    DirectoryQuery::Policy("smtp.over_quota_reply".to_owned(), Scope::Account(account.account))
-}
+/// The policy with the reply code for mail to a full account.
+pub(crate) const OVER_QUOTA_POLICY: &str = "smtp.over_quota_reply";
+/// Its value with which such mail bounces.
+pub(crate) const OVER_QUOTA_PERMANENT: &str = "552";
 
-/// Whether mail for a full account bounces at once. If the policy is unknown, it is retried.
-#[must_use]
-pub fn is_over_quota_permanent(policy: &DirectoryAnswer) -> bool {
-    matches!(policy, DirectoryAnswer::Policy(Some((value, _))) if value == "552")
+impl StoreClient {
+    /// Whether mail for a full account bounces at once. If the policy is unknown, it is retried.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn is_over_quota_permanent(&self, account: &LocalRecipient) -> Result<bool, StoreError> {
+        Ok(self.policy(OVER_QUOTA_POLICY, Scope::Account(account.account)).await? == OVER_QUOTA_PERMANENT)
+    }
 }

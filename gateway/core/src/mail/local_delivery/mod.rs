@@ -21,11 +21,14 @@ mod result;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::lookup::{OVER_QUOTA_PERMANENT, OVER_QUOTA_POLICY};
 pub use self::{
     copies::{Copies, Recipient, SPAM_FIELD, Source, deliver_to, recipient_prefix},
     forwarding::{ForwardedRecipient, LoopCheck, destination_of, forwarded_options, origin_of, sender_to_look_up},
     keys::{duplicate_key, forwarding_key, once_key, queued_delivery_key},
-    lookup::{Lookup, Undeliverable, is_over_quota_permanent, is_role, over_quota_policy, quota_account},
+    lookup::{Lookup, Undeliverable, is_role, quota_account},
     request::Request,
     result::{CopyResult, Deferral, copy_result},
 };
+#[doc(hidden)]
+pub use crate::compat::over_quota::{is_over_quota_permanent, over_quota_policy};

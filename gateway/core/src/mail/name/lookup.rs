@@ -8,14 +8,15 @@ mod tests;
 
 use securanet_model::{
     AccountId, Address, Freshness, StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery, Resolution},
+    directory::{DirectoryQuery, Resolution},
     limits::DIRECTORY_LAG_MILLIS,
+    queries::{self, TypedQuery},
     sending::SenderPermission,
     source::RecipientRule,
 };
 
 use super::lookup_form;
-use crate::store::client::{StoreClient, unexpected};
+use crate::store::client::StoreClient;
 
 /// The nearest replica may answer.
 const NEAR: Freshness = Freshness::Within(DIRECTORY_LAG_MILLIS);
@@ -35,21 +36,23 @@ impl StoreClient {
             DirectoryQuery::Resolve(address) => lookup_form(address).map(|form| (address.clone(), form)),
             _ => None,
         };
+        // Every query that resolves is answered like the one for the postmaster.
+        let query = TypedQuery { query, ..queries::resolve_postmaster() };
         let found = self.resolve_exactly(query, &is_enough).await?;
         let Some((address, form)) = forms else { return Ok(found) };
         if found == Resolution::Foreign || self.is_stored(&address, &found, NEAR).await? {
             return Ok(found);
         }
-        self.resolve_exactly(DirectoryQuery::Resolve(form), &is_enough).await
+        self.resolve_exactly(queries::resolve(form), &is_enough).await
     }
 
     async fn resolve_exactly(
         &self,
-        query: DirectoryQuery,
+        query: TypedQuery<DirectoryQuery, Resolution>,
         is_enough: impl Fn(&Resolution) -> bool,
     ) -> Result<Resolution, StoreError> {
-        let near = self.resolution(query.clone(), NEAR).await?;
-        if is_enough(&near) { Ok(near) } else { self.resolution(query, Freshness::Now).await }
+        let near = self.read_as(query.clone(), NEAR).await?;
+        if is_enough(&near) { Ok(near) } else { self.read_as(query, Freshness::Now).await }
     }
 
     /// The form in which the directory stores an address: the exact one, or else the normalised one. A remote address
@@ -59,7 +62,7 @@ impl StoreClient {
     /// [`StoreError`].
     pub async fn stored_form(&self, address: &Address) -> Result<Address, StoreError> {
         let Some(form) = lookup_form(address) else { return Ok(address.clone()) };
-        let found = self.resolution(DirectoryQuery::Resolve(address.clone()), Freshness::Now).await?;
+        let found = self.read_as(queries::resolve(address.clone()), Freshness::Now).await?;
         let stays = found == Resolution::Foreign || self.is_stored(address, &found, Freshness::Now).await?;
         Ok(if stays { address.clone() } else { form })
     }
@@ -69,7 +72,7 @@ impl StoreClient {
     /// # Errors
     /// [`StoreError`].
     pub async fn has_name(&self, address: &Address) -> Result<bool, StoreError> {
-        let found = self.resolution(DirectoryQuery::Resolve(address.clone()), Freshness::Now).await?;
+        let found = self.read_as(queries::resolve(address.clone()), Freshness::Now).await?;
         Ok(found != Resolution::Foreign && self.is_stored(address, &found, Freshness::Now).await?)
     }
 
@@ -89,14 +92,10 @@ impl StoreClient {
     }
 
     async fn exact_right(&self, account: AccountId, address: &Address) -> Result<SenderPermission, StoreError> {
-        let query = DirectoryQuery::SenderPermission(account, address.clone());
-        let right = |answer| match answer {
-            DirectoryAnswer::SenderPermission(right) => Ok(right),
-            other => Err(unexpected(other)),
-        };
+        let query = queries::sender_permission(account, address.clone());
         // The permission may have been granted a moment ago.
-        match right(self.look_up(query.clone()).await?)? {
-            SenderPermission::Refused => right(self.query_directory(query).await?),
+        match self.read_nearby(query.clone()).await? {
+            SenderPermission::Refused => self.read(query).await,
             granted => Ok(granted),
         }
     }
@@ -109,25 +108,12 @@ impl StoreClient {
         if matches!(found, Resolution::Local(found) if found.onward.iter().any(|to| to.by == to.address)) {
             return Ok(!matches!(self.recipient_rule(address, None, as_of).await?, RecipientRule::Unlisted(_)));
         }
-        let domain = match self.directory_as(DirectoryQuery::Domain(address.domain().clone()), as_of).await? {
-            DirectoryAnswer::Domain(domain) => domain,
-            other => return Err(unexpected(other)),
-        };
+        let domain = self.read_as(queries::domain(address.domain().clone()), as_of).await?;
         let Some(catch_all) = domain.and_then(|domain| domain.catch_all) else { return Ok(true) };
-        if *found != self.resolution(DirectoryQuery::Resolve(catch_all), as_of).await? {
+        if *found != self.read_as(queries::resolve(catch_all), as_of).await? {
             return Ok(true);
         }
         // It may be the account of the catch-all itself.
-        match self.directory_as(DirectoryQuery::AccountByAddress(address.clone()), as_of).await? {
-            DirectoryAnswer::Account(account) => Ok(account.is_some()),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    async fn resolution(&self, query: DirectoryQuery, as_of: Freshness) -> Result<Resolution, StoreError> {
-        match self.directory_as(query, as_of).await? {
-            DirectoryAnswer::Resolution(resolution) => Ok(resolution),
-            other => Err(unexpected(other)),
-        }
+        Ok(self.read_as(queries::account_by_address(address.clone()), as_of).await?.is_some())
     }
 }

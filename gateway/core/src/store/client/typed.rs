@@ -1,11 +1,15 @@
 //! Sends the queries of [`securanet_model::queries`], and returns the values of their answers.
 
 use securanet_model::{
-    Freshness, GroupId, Query, StoreError, account::AccountQuery, directory::DirectoryQuery,
-    limits::DIRECTORY_LAG_MILLIS, queries::TypedQuery,
+    Freshness, GroupId, Query, StoreError,
+    account::AccountQuery,
+    directory::{Cluster, DirectoryQuery},
+    limits::DIRECTORY_LAG_MILLIS,
+    queries::{self, TypedQuery},
 };
 
 use super::{AccountLocation, StoreClient};
+use crate::store::Answered;
 
 impl StoreClient {
     /// Reads from the directory with strong consistency.
@@ -37,6 +41,19 @@ impl StoreClient {
         unpack(self.store.query(GroupId::DIRECTORY, Query::Directory(query), as_of).await?.answer)
     }
 
+    /// Reads the cluster's record at the nearest replica.
+    ///
+    /// # Errors
+    /// [`StoreError`]; [`StoreError::Internal`] if the cluster is not initialised.
+    pub async fn read_cluster(&self) -> Result<Cluster, StoreError> {
+        self.read_cluster_as(Freshness::Within(DIRECTORY_LAG_MILLIS)).await
+    }
+
+    pub(crate) async fn read_cluster_as(&self, as_of: Freshness) -> Result<Cluster, StoreError> {
+        let cluster = self.read_as(queries::cluster(), as_of).await?;
+        cluster.ok_or_else(|| StoreError::Internal("the directory group has no cluster record".to_owned()))
+    }
+
     /// Reads from one account: with strong consistency, or in a session ([`Self::for_session`]) what that has seen.
     ///
     /// # Errors
@@ -46,7 +63,14 @@ impl StoreClient {
         place: AccountLocation,
         query: TypedQuery<AccountQuery, T>,
     ) -> Result<T, StoreError> {
-        (query.unpack)(self.answer_in_session(place, query.query).await?)
+        let TypedQuery { query, unpack } = query;
+        let as_of = self.session_index.as_ref().map_or(Freshness::Now, |session_index| session_index.freshness(place));
+        let Answered { answer, index } =
+            self.store.query(place.group, Query::Account(place.account, query), as_of).await?;
+        if let Some(session_index) = &self.session_index {
+            session_index.record(place, index);
+        }
+        unpack(answer)
     }
 
     /// Reads from one account at the nearest replica, which is at most [`DIRECTORY_LAG_MILLIS`] behind. If its group has
@@ -59,7 +83,13 @@ impl StoreClient {
         place: AccountLocation,
         query: TypedQuery<AccountQuery, T>,
     ) -> Result<T, StoreError> {
-        (query.unpack)(self.answer_of_nearest_replica(place, query.query).await?)
+        let TypedQuery { query, unpack } = query;
+        let ask = |as_of| self.store.query(place.group, Query::Account(place.account, query.clone()), as_of);
+        let near = match ask(Freshness::Within(DIRECTORY_LAG_MILLIS)).await {
+            Err(StoreError::Unavailable(_)) => ask(Freshness::Any).await,
+            near => near,
+        };
+        unpack(near?.answer)
     }
 
     /// Reads from the queues, the quarantine, the address books or the totals of a group.

@@ -6,14 +6,15 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use securanet_model::{
     MailboxId, MailboxName, ModSeq, StoreError,
-    account::{AccountAnswer, AccountQuery, AccountRef, AccountRefusal, Changes, MailboxInfo, PageQuery, UidSet},
+    account::{AccountRef, AccountRefusal, Changes, MailboxInfo, UidSet},
+    queries,
 };
 
 use super::{MessageList, Version, size_bytes};
 use crate::{
     keyed_semaphore::KeyedSemaphore,
     metric,
-    store::client::{AccountLocation, StoreClient, unexpected},
+    store::client::{AccountLocation, StoreClient},
 };
 
 type Key = (AccountRef, MailboxId);
@@ -204,12 +205,7 @@ async fn read(store: &StoreClient, place: AccountLocation, mailbox: &MailboxInfo
     let mut list = MessageList::empty(Version::of(mailbox));
     let mut uids = UidSet::all().below(mailbox.uid_next);
     while !list.is_at(list.version) && !uids.is_empty() {
-        let query = AccountQuery::Page(PageQuery::States { mailbox: mailbox.id, uids: uids.clone() });
-        let states = match store.query_account(place, query).await? {
-            AccountAnswer::States(states) => states,
-            AccountAnswer::Refused(refusal) => return Err(refusal.into()),
-            other => return Err(unexpected(other).into()),
-        };
+        let states = store.read_account(place, queries::page_of_states(mailbox.id, uids.clone())).await??;
         let Some(last) = states.last() else { break };
         uids = uids.above(last.uid);
         list.extend(&states);
@@ -228,12 +224,11 @@ impl StoreClient {
         mailbox: MailboxId,
         since: ModSeq,
     ) -> Result<Option<Changes>, OpenError> {
-        match self.query_account(place, AccountQuery::Page(PageQuery::Changes { mailbox, since })).await {
-            Ok(AccountAnswer::Changes(changes)) => Ok(Some(*changes)),
+        match self.read_account(place, queries::page_of_changes(mailbox, since)).await {
+            Ok(Ok(changes)) => Ok(Some(changes)),
             // A store of the first release sends all changes or fails.
-            Ok(AccountAnswer::Refused(AccountRefusal::TooMany(_))) | Err(StoreError::TooLarge { .. }) => Ok(None),
-            Ok(AccountAnswer::Refused(refusal)) => Err(refusal.into()),
-            Ok(other) => Err(unexpected(other).into()),
+            Ok(Err(AccountRefusal::TooMany(_))) | Err(StoreError::TooLarge { .. }) => Ok(None),
+            Ok(Err(refusal)) => Err(refusal.into()),
             Err(error) => Err(error.into()),
         }
     }

@@ -13,7 +13,8 @@ use securanet_gateway::{
     clock,
     model::{
         DomainName,
-        directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
+        directory::{DirectoryCommand, DirectoryReply},
+        queries,
         sts::{STS_POLICY_BYTES_MAX, StsPolicyRow},
     },
     store::client::StoreClient,
@@ -52,9 +53,9 @@ impl DirectoryMemory {
         if self.absent.get(domain).is_some_and(|until| until > Instant::now()) {
             return None;
         }
-        let asked = self.client.look_up(DirectoryQuery::StsPolicy(name));
+        let asked = self.client.read_nearby(queries::sts_policy(name));
         let row = match timeout(QUERY_TIMEOUT, asked).await {
-            Ok(Ok(DirectoryAnswer::StsPolicy(row))) => row,
+            Ok(Ok(row)) => row,
             failed => {
                 tracing::warn!(domain, ?failed, "stored MTA-STS policy unavailable, directory group query failed");
                 return None;

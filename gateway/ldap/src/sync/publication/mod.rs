@@ -10,8 +10,7 @@ use std::collections::HashSet;
 use securanet_gateway::{
     contacts::{AddressBooks, BookOwner, hex, local},
     model::{
-        StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
+        StoreError, queries,
         source::{Source, SyncReport},
     },
     source::{Publication, SourceFault, Step},
@@ -41,7 +40,7 @@ pub(super) async fn wanted(books: &AddressBooks, source: &Source) -> Result<Opti
 }
 
 async fn wanted_in(books: &AddressBooks, source: &Source, unit: String) -> Result<Wanted, StoreError> {
-    let DirectoryAnswer::Cluster(Some(cluster)) = books.store().query_directory(DirectoryQuery::Cluster).await? else {
+    let Some(cluster) = books.store().read(queries::cluster()).await? else {
         return Err(StoreError::Unavailable("the cluster is not initialised".to_owned()));
     };
     let mark = format!("{MARK} {} account ", hex(&cluster.id));

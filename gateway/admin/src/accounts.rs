@@ -8,11 +8,9 @@ use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::{
     model::{
         Address, DomainName,
-        account::{AccountAnswer, AccountCommand, AccountQuery, AccountRefusal, AccountReply},
-        directory::{
-            Account, AccountStatus, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal,
-            DirectoryReply, Quota, Verifiers,
-        },
+        account::{AccountCommand, AccountRefusal, AccountReply},
+        directory::{Account, AccountStatus, DirectoryCommand, DirectoryRefusal, DirectoryReply, Quota, Verifiers},
+        queries,
         source::UserState,
     },
     store::client::AccountLocation,
@@ -127,12 +125,11 @@ pub(crate) async fn find(api: &Api, address: &str) -> Result<Account, ApiError> 
 
 /// The account with exactly this main address. Other spellings are not tried: they may belong to another account.
 async fn find_exactly(api: &Api, address: Address) -> Result<Account, ApiError> {
-    match api.client.query_directory(DirectoryQuery::AccountByAddress(address.clone())).await? {
-        DirectoryAnswer::Account(Some(account)) if account.address == address => Ok(account),
-        DirectoryAnswer::Account(Some(account)) => Err(ApiError::not_found(format!("account {address}"))
+    match api.client.read(queries::account_by_address(address.clone())).await? {
+        Some(account) if account.address == address => Ok(account),
+        Some(account) => Err(ApiError::not_found(format!("account {address}"))
             .remedy(format!("it belongs to {}: use the main address of that account", account.address))),
-        DirectoryAnswer::Account(None) => Err(ApiError::not_found(format!("account {address}"))),
-        other => Err(ApiError::unexpected_reply(other)),
+        None => Err(ApiError::not_found(format!("account {address}"))),
     }
 }
 
@@ -149,18 +146,6 @@ pub(crate) async fn command(api: &Api, account: &Account, command: AccountComman
     }
 }
 
-/// Queries the account's shard; returns refusals as errors.
-pub(crate) async fn query_account(
-    api: &Api,
-    account: &Account,
-    query: AccountQuery,
-) -> Result<AccountAnswer, ApiError> {
-    match api.client.query_account(location(account), query).await? {
-        AccountAnswer::Refused(refusal) => Err(refusal.into()),
-        answer => Ok(answer),
-    }
-}
-
 /// Lists all accounts or those of one domain, sorted by domain and local part.
 #[utoipa::path(get, path = "/v1/accounts",
     params(("domain" = Option<String>, Query, description = "only accounts of this domain")),
@@ -170,9 +155,8 @@ pub(crate) async fn list(
     QueryParams(filter): QueryParams<ListQuery>,
 ) -> Result<Response, ApiError> {
     let domain = filter.domain.as_deref().map(DomainName::parse).transpose()?;
-    let rows = |answer| if let DirectoryAnswer::Accounts(rows) = answer { Some(rows) } else { None };
-    let kind = Kind { rows, name: |account: &Account| account.address.canonical(), view: AccountView::from };
-    listing::answer(&api, move |page| DirectoryQuery::Accounts(domain.clone(), page), kind).await
+    let kind = Kind { name: |account: &Account| account.address.canonical(), view: AccountView::from };
+    listing::answer(&api, move |page| queries::accounts(domain.clone(), page), kind).await
 }
 
 /// Creates an account with INBOX and special-use mailboxes. Repeat an interrupted request to complete it.
@@ -234,8 +218,8 @@ async fn complete_interrupted(
     (address, display_name, password, quota): (&Address, String, Option<Verifiers>, Quota),
 ) -> Result<Account, ApiError> {
     let Ok(account) = find_exactly(api, address.clone()).await else { return Err(refusal.into()) };
-    let there = api.client.query_account(location(&account), AccountQuery::Quota).await?;
-    if there != AccountAnswer::Refused(AccountRefusal::NoAccount) || account.status != AccountStatus::Active {
+    let there = api.client.read_account(location(&account), queries::quota()).await?;
+    if there != Err(AccountRefusal::NoAccount) || account.status != AccountStatus::Active {
         return Err(refusal.into());
     }
     let update = DirectoryCommand::UpdateAccount {
@@ -257,9 +241,7 @@ pub(crate) async fn show(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<AccountView>, ApiError> {
     let account = find(&api, &address).await?;
-    let AccountAnswer::Quota(usage) = query_account(&api, &account, AccountQuery::Quota).await? else {
-        return Err(ApiError::unexpected_reply("quota"));
-    };
+    let usage = api.client.read_account(location(&account), queries::quota()).await??;
     let link = links::of(&api, &account).await?;
     let mut view = AccountView::from(account);
     view.source = link.as_ref().map(|link| link.source.to_string());

@@ -3,7 +3,8 @@
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::model::{
     Address,
-    directory::{Alias, DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+    directory::{Alias, DirectoryCommand},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -36,9 +37,8 @@ impl From<Alias> for AliasView {
 /// Lists aliases, sorted by domain and local part.
 #[utoipa::path(get, path = "/v1/aliases", responses((status = 200, body = [AliasView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
-    let rows = |answer| if let DirectoryAnswer::Aliases(rows) = answer { Some(rows) } else { None };
-    let kind = Kind { rows, name: |alias: &Alias| alias.address.canonical(), view: AliasView::from };
-    listing::answer(&api, DirectoryQuery::Aliases, kind).await
+    let kind = Kind { name: |alias: &Alias| alias.address.canonical(), view: AliasView::from };
+    listing::answer(&api, queries::aliases, kind).await
 }
 
 /// Creates an alias.

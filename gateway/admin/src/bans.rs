@@ -6,9 +6,10 @@ use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     clock,
     model::{
-        Freshness, UnixMillis,
+        UnixMillis,
         policy::{self, Scope, protection::ALLOWED_NETWORKS},
-        protection::{BAN_SECONDS_MAX, Ban, Cursor, FEEDS, ProtectionAnswer, ProtectionCommand, ProtectionQuery},
+        protection::{BAN_SECONDS_MAX, Ban, Cursor, FEEDS, ProtectionCommand},
+        queries,
         sending::Network,
     },
 };
@@ -64,8 +65,7 @@ async fn in_force(api: &Api) -> Result<BTreeMap<Network, Ban>, ApiError> {
     let mut cursor = Cursor { counters: [u64::MAX; FEEDS], bans: 0 };
     let mut bans = BTreeMap::new();
     loop {
-        let answer = api.client.query_protection(ProtectionQuery::Changes(cursor), Freshness::Now).await?;
-        let ProtectionAnswer::Changes(changes) = answer else { return Err(ApiError::unexpected_reply(answer)) };
+        let changes = api.client.read(queries::protection_changes(cursor)).await?;
         bans.extend(changes.bans.into_iter().map(|ban| (ban.network, ban)));
         cursor = changes.cursor;
         if !changes.more {

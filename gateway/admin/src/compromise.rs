@@ -6,9 +6,10 @@ use axum::{Json, extract::State};
 use securanet_gateway::{
     model::{
         Freshness,
-        directory::{Account, DirectoryAnswer, DirectoryQuery},
+        directory::Account,
         outbound::{Action, State as RecipientState},
-        protection::{Measure, ProtectionAnswer, ProtectionCommand, ProtectionQuery},
+        protection::{Measure, ProtectionCommand},
+        queries,
     },
     protection::measures,
     store::client::StoreClient,
@@ -79,12 +80,11 @@ pub(crate) async fn secure(
     measures::hold_new_mail(&api.client, &account, false).await?;
     tracing::info!(account = %account.address, "account secured");
     let (restrictions, (held, held_messages)) = (api.client.restrictions(&account).await?, held(&api, &account).await?);
-    let queries = [DirectoryQuery::Forwarding(id), DirectoryQuery::SendingGrants(id)]
-        .map(|query| api.client.query_directory(query));
-    let (forwarding, grants) = match <[_; 2]>::try_from(futures::future::try_join_all(queries).await?) {
-        Ok([DirectoryAnswer::Forwarding(forwarding), DirectoryAnswer::SendingGrants(grants)]) => (forwarding, grants),
-        other => return Err(ApiError::unexpected_reply(other)),
-    };
+    let (forwarding, grants) = futures::future::try_join(
+        api.client.read(queries::forwarding(id)),
+        api.client.read(queries::sending_grants(id)),
+    )
+    .await?;
     Ok(Json(Secured {
         awaits_source_password: restrictions.source_password_after.is_some(),
         held,
@@ -115,8 +115,8 @@ pub(crate) async fn release(
 
 /// The held and blocked accounts, for the status; none if the directory does not respond.
 pub(crate) async fn problems(client: &StoreClient) -> Vec<String> {
-    let query = client.query_protection(ProtectionQuery::Suspects, Freshness::Any);
-    let Ok(Ok(ProtectionAnswer::Suspects(suspects))) = tokio::time::timeout(STATUS_TIMEOUT, query).await else {
+    let query = client.read_as(queries::suspects(), Freshness::Any);
+    let Ok(Ok(suspects)) = tokio::time::timeout(STATUS_TIMEOUT, query).await else {
         return Vec::new();
     };
     let problems = suspects.into_iter().map(|(address, suspicion)| {

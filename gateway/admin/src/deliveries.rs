@@ -11,9 +11,9 @@ use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{
         Address, MailboxId, Uid,
-        account::{AccountAnswer, AccountQuery, AccountRef, MailboxInfo, Message, PageQuery, UidSet},
-        directory::{DirectoryAnswer, DirectoryQuery, LocalRecipient, Resolution},
-        record,
+        account::{AccountRef, MailboxInfo, Message, UidSet},
+        directory::{LocalRecipient, Resolution},
+        queries, record,
         summary::Envelope,
     },
     store::client::AccountLocation,
@@ -96,15 +96,14 @@ pub(crate) async fn list(
 }
 
 async fn resolve(api: &Api, address: &Address) -> Result<Vec<LocalRecipient>, ApiError> {
-    match api.client.query_directory(DirectoryQuery::Resolve(address.clone())).await? {
-        DirectoryAnswer::Resolution(Resolution::Local(found)) => Ok(found.accounts),
-        DirectoryAnswer::Resolution(Resolution::TooMany(at)) => {
+    match api.client.read(queries::resolve(address.clone())).await? {
+        Resolution::Local(found) => Ok(found.accounts),
+        Resolution::TooMany(at) => {
             Err(ApiError::new(StatusCode::NOT_FOUND, format!("{address} resolves to too many recipients, at {at}"))
                 .remedy("check the catch-all addresses of its members' domains, or use the address of one account"))
         }
-        DirectoryAnswer::Resolution(_) => Err(ApiError::not_found(format!("mailbox of {address}"))
+        _ => Err(ApiError::not_found(format!("mailbox of {address}"))
             .remedy("use the address of an active account, a local alias or a local list")),
-        other => Err(ApiError::unexpected_reply(other)),
     }
 }
 
@@ -122,9 +121,7 @@ impl Search<'_> {
     async fn account(&mut self, account: &LocalRecipient) -> Result<(), ApiError> {
         let id = AccountRef { id: account.account, epoch: account.epoch };
         let location = AccountLocation { group: account.group, account: id };
-        let AccountAnswer::Mailboxes(mailboxes) = self.query_account(location, AccountQuery::Mailboxes).await? else {
-            return Err(ApiError::unexpected_reply("mailboxes"));
-        };
+        let mailboxes = self.api.client.read_account(location, queries::mailboxes()).await??;
         for mailbox in mailboxes {
             self.mailbox(account, location, &mailbox).await?;
         }
@@ -171,11 +168,8 @@ impl Search<'_> {
         let mut count = 0;
         let mut matching = Vec::new();
         while !uids.is_empty() {
-            let page = PageQuery::Messages { mailbox, uids: uids.clone(), with_summary: true };
-            let AccountAnswer::Messages(messages) = self.query_account(location, AccountQuery::Page(page)).await?
-            else {
-                return Err(ApiError::unexpected_reply("messages"));
-            };
+            let page = queries::page_of_messages(mailbox, uids.clone(), true);
+            let messages = self.api.client.read_account(location, page).await??;
             let Some(last) = messages.last() else { break };
             uids = uids.above(last.state.uid);
             count += messages.len() as u64;
@@ -183,13 +177,6 @@ impl Search<'_> {
             matching.extend(of_it.map(|message| Message { summary: None, ..message }));
         }
         Ok((count, matching))
-    }
-
-    async fn query_account(&self, location: AccountLocation, query: AccountQuery) -> Result<AccountAnswer, ApiError> {
-        match self.api.client.query_account(location, query).await? {
-            AccountAnswer::Refused(refusal) => Err(refusal.into()),
-            answer => Ok(answer),
-        }
     }
 
     async fn view(

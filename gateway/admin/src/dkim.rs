@@ -5,8 +5,9 @@ use securanet_gateway::{
     mail::signing::{KeyError, SigningKey, txt_strings},
     model::{
         DomainName,
-        directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+        directory::DirectoryCommand,
         dkim::{DkimAlgorithm, DkimKey, DkimState, Selector, SelectorError},
+        queries,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -132,11 +133,7 @@ fn view(key: &DkimKey) -> Result<KeyView, ApiError> {
 
 async fn keys(api: &Api, domain: &DomainName) -> Result<Vec<DkimKey>, ApiError> {
     find(api, domain).await?;
-    match api.client.query_directory(DirectoryQuery::DkimKeys(domain.clone())).await? {
-        DirectoryAnswer::DkimKeys(keys) => Ok(keys),
-        // The reply is not printed: it may contain a private key.
-        _ => Err(ApiError::internal("unexpected reply from the store")),
-    }
+    Ok(api.client.read(queries::dkim_keys(domain.clone())).await?)
 }
 
 async fn key(api: &Api, domain: &DomainName, selector: &Selector) -> Result<DkimKey, ApiError> {

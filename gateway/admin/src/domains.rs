@@ -2,8 +2,9 @@
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::model::{
-    Answer, DomainName, Freshness, GroupId, Query, TenantId,
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply, Domain, Quota},
+    DomainName, Freshness, GroupId, TenantId,
+    directory::{DirectoryCommand, DirectoryReply, Domain, Quota},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -98,19 +99,15 @@ pub(crate) async fn change(api: &Api, command: DirectoryCommand) -> Result<Direc
 
 /// The domain with this name.
 pub(crate) async fn find(api: &Api, name: &DomainName) -> Result<Domain, ApiError> {
-    match api.client.query_directory(DirectoryQuery::Domain(name.clone())).await? {
-        DirectoryAnswer::Domain(Some(domain)) => Ok(domain),
-        DirectoryAnswer::Domain(None) => Err(ApiError::not_found(format!("domain {name}"))),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let domain = api.client.read(queries::domain(name.clone())).await?;
+    domain.ok_or_else(|| ApiError::not_found(format!("domain {name}")))
 }
 
 /// Lists domains, sorted by name.
 #[utoipa::path(get, path = "/v1/domains", responses((status = 200, body = [DomainView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
-    let rows = |answer| if let DirectoryAnswer::Domains(rows) = answer { Some(rows) } else { None };
-    let kind = Kind { rows, name: |domain: &Domain| domain.name.to_string(), view: DomainView::from };
-    listing::answer(&api, DirectoryQuery::Domains, kind).await
+    let kind = Kind { name: |domain: &Domain| domain.name.to_string(), view: DomainView::from };
+    listing::answer(&api, queries::domains, kind).await
 }
 
 /// Creates a domain.
@@ -143,15 +140,11 @@ pub(crate) async fn show(
 
 /// Bytes and messages of a domain's accounts, summed over all shards.
 async fn usage(api: &Api, domain: &Domain) -> Result<(u64, u64), ApiError> {
-    let shards = match api.client.query_directory(DirectoryQuery::Cluster).await? {
-        DirectoryAnswer::Cluster(cluster) => cluster.map_or(0, |cluster| cluster.shards),
-        other => return Err(ApiError::unexpected_reply(other)),
-    };
+    let shards = api.shards().await?;
     let mut bytes = 0;
     let mut messages = 0;
     for shard in 1..=shards {
-        let answer = api.client.store().query(GroupId::new(shard), Query::DomainUsage, Freshness::Now).await?.answer;
-        let Answer::DomainUsage(rows) = answer else { return Err(ApiError::unexpected_reply(answer)) };
+        let rows = api.client.read_group(GroupId::new(shard), queries::domain_usage(), Freshness::Now).await?;
         for row in rows.into_iter().filter(|row| row.domain == domain.id) {
             bytes += row.bytes;
             messages += row.messages;

@@ -4,8 +4,8 @@ use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     link::secret_id,
     model::{
-        directory::{DirectoryAnswer, DirectoryQuery},
         lifecycle::{EnrolmentSecret, LifecycleCommand},
+        queries,
     },
 };
 use serde::Serialize;
@@ -57,8 +57,5 @@ pub(crate) async fn revoke(State(api): State<Api>, PathParams(id): PathParams<St
 }
 
 async fn secrets(api: &Api) -> Result<Vec<EnrolmentSecret>, ApiError> {
-    match api.client.query_directory(DirectoryQuery::EnrolmentSecrets).await? {
-        DirectoryAnswer::EnrolmentSecrets(secrets) => Ok(secrets),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read(queries::enrolment_secrets()).await?)
 }

@@ -7,8 +7,9 @@
 use axum::{Json, extract::State};
 use securanet_gateway::model::{
     RecipientAddress,
-    directory::{Account, DirectoryAnswer, DirectoryQuery},
+    directory::Account,
     policy::{self, Scope},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -65,10 +66,7 @@ async fn account(api: &Api, address: &str) -> Result<Option<Account>, ApiError> 
     // Local accounts have no address literals.
     let RecipientAddress::Named(address) = RecipientAddress::parse(address)? else { return Ok(None) };
     let address = api.client.stored_form(&address).await?;
-    match api.client.query_directory(DirectoryQuery::AccountByAddress(address)).await? {
-        DirectoryAnswer::Account(account) => Ok(account),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read(queries::account_by_address(address)).await?)
 }
 
 /// Shows which policies apply to a message, with their values and the scopes that set them.
@@ -92,11 +90,8 @@ pub(crate) async fn show(
             PolicyParty::Recipient => recipient.map(|scope| ("recipient", scope)),
         };
         let Some((of, scope)) = found else { continue };
-        let DirectoryAnswer::Policy(Some((value, set_by))) =
-            api.client.query_directory(DirectoryQuery::Policy(policy.key.to_owned(), scope)).await?
-        else {
-            return Err(ApiError::unexpected_reply(policy.key));
-        };
+        let found = api.client.read(queries::policy(policy.key, scope)).await?;
+        let (value, set_by) = found.ok_or_else(|| ApiError::unexpected_reply(policy.key))?;
         let scope = set_by.map_or_else(|| "default".to_owned(), scope_text);
         explained.push(Explained { key: policy.key, value, unit: policy.unit, scope, default: policy.default, of });
     }

@@ -1,7 +1,10 @@
 //! Forwarding of an account's mail to other addresses.
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
-use securanet_gateway::model::directory::{Account, DirectoryAnswer, DirectoryCommand, DirectoryQuery, Forwarding};
+use securanet_gateway::model::{
+    directory::{Account, DirectoryCommand, Forwarding},
+    queries,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -45,9 +48,8 @@ pub(crate) struct NewForwarding {
 /// Lists accounts with forwarding, in the order of their creation.
 #[utoipa::path(get, path = "/v1/forwardings", responses((status = 200, body = [ForwardingView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
-    let rows = |answer| if let DirectoryAnswer::Forwardings(rows) = answer { Some(rows) } else { None };
     let name = |(account, _): &(Account, Forwarding)| account.id.to_string();
-    listing::answer(&api, DirectoryQuery::Forwardings, Kind { rows, name, view: ForwardingView::from }).await
+    listing::answer(&api, queries::forwardings, Kind { name, view: ForwardingView::from }).await
 }
 
 /// Shows the forwarding of an account.
@@ -58,11 +60,9 @@ pub(crate) async fn show(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<ForwardingView>, ApiError> {
     let account = accounts::find(&api, &address).await?;
-    match api.client.query_directory(DirectoryQuery::Forwarding(account.id)).await? {
-        DirectoryAnswer::Forwarding(Some(forwarding)) => Ok(Json((account, forwarding).into())),
-        DirectoryAnswer::Forwarding(None) => Err(ApiError::not_found(format!("forwarding of {address}"))),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let forwarding = api.client.read(queries::forwarding(account.id)).await?;
+    let forwarding = forwarding.ok_or_else(|| ApiError::not_found(format!("forwarding of {address}")))?;
+    Ok(Json((account, forwarding).into()))
 }
 
 /// Sets the forwarding of an account and replaces an earlier one.

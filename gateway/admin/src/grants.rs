@@ -2,7 +2,8 @@
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+    directory::DirectoryCommand,
+    queries,
     sending::{Grant, GrantKind},
 };
 use serde::{Deserialize, Serialize};
@@ -62,10 +63,8 @@ pub(crate) async fn list(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<Vec<GrantView>>, ApiError> {
     let account = accounts::find(&api, &address).await?.id;
-    match api.client.query_directory(DirectoryQuery::SendingGrants(account)).await? {
-        DirectoryAnswer::SendingGrants(grants) => Ok(Json(grants.into_iter().map(GrantView::from).collect())),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let grants = api.client.read(queries::sending_grants(account)).await?;
+    Ok(Json(grants.into_iter().map(GrantView::from).collect()))
 }
 
 /// Permits an account to send from another address.

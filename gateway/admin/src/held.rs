@@ -2,9 +2,9 @@
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
-    AccountId, GroupId,
-    delivery::{HeldKey, HeldRecipient, HeldRedirect, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
-    directory::{DirectoryAnswer, DirectoryQuery},
+    AccountId, Freshness, GroupId,
+    delivery::{HeldKey, HeldRecipient, HeldRedirect, QueueCommand, QueueReply},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -96,7 +96,7 @@ pub(crate) async fn list(
     let after = listing.after.as_deref().map(HeldId::parse).transpose()?;
     let first = after.map_or(1, |after| after.queue.get());
     let mut views = Vec::new();
-    for queue in (first..=shards(&api).await?).map(GroupId::new) {
+    for queue in (first..=api.shards().await?).map(GroupId::new) {
         let mut behind = after.filter(|after| after.queue == queue).map(|after| after.key);
         while views.len() < ROWS_MAX {
             let rows = page(&api, queue, behind, ROWS_MAX - views.len()).await?;
@@ -112,17 +112,11 @@ pub(crate) async fn list(
 
 async fn page(api: &Api, queue: GroupId, after: Option<HeldKey>, rows: usize) -> Result<Vec<HeldRecipient>, ApiError> {
     let rows_max = u32::try_from(rows).unwrap_or(u32::MAX);
-    match api.client.query_queue(queue, QueueQuery::Held { after, rows_max }).await? {
-        QueueAnswer::Held(rows) => Ok(rows),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read_group(queue, queries::held_recipients(after, rows_max), Freshness::Now).await?)
 }
 
 async fn view(api: &Api, queue: GroupId, row: HeldRecipient) -> Result<HeldView, ApiError> {
-    let account = match api.client.query_directory(DirectoryQuery::AccountById(row.key.account)).await? {
-        DirectoryAnswer::Account(account) => account,
-        other => return Err(ApiError::unexpected_reply(other)),
-    };
+    let account = api.client.read(queries::account_by_id(row.key.account)).await?;
     Ok(HeldView {
         id: HeldId { queue, key: row.key }.to_string(),
         account: row.key.account.get(),
@@ -133,14 +127,6 @@ async fn view(api: &Api, queue: GroupId, row: HeldRecipient) -> Result<HeldView,
         sender: row.sender.to_string(),
         size_bytes: row.size_bytes,
     })
-}
-
-/// Number of shards: groups 1 to this number have queues.
-async fn shards(api: &Api) -> Result<u32, ApiError> {
-    match api.client.query_directory(DirectoryQuery::Cluster).await? {
-        DirectoryAnswer::Cluster(cluster) => Ok(cluster.map_or(0, |cluster| cluster.shards)),
-        _ => Err(ApiError::unexpected_reply("the cluster's facts")),
-    }
 }
 
 /// Retries delivery to a held recipient. If the account refuses again, the recipient is held under a new id.
@@ -175,7 +161,7 @@ pub(crate) async fn discard(
 }
 
 async fn decide(api: &Api, id: &str, queue: GroupId, command: QueueCommand) -> Result<StatusCode, ApiError> {
-    if !(1..=shards(api).await?).contains(&queue.get()) {
+    if !(1..=api.shards().await?).contains(&queue.get()) {
         return Err(ApiError::not_found(format!("held recipient {id}")));
     }
     match api.client.queue(queue, command).await? {

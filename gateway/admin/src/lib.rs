@@ -66,7 +66,7 @@ use axum::{
     middleware,
     routing::{delete, get, patch, post, put},
 };
-use securanet_gateway::{contacts::AddressBooks, source::Sources, store::client::StoreClient};
+use securanet_gateway::{contacts::AddressBooks, model::queries, source::Sources, store::client::StoreClient};
 
 pub use error::{ApiError, Problem};
 pub use guard::Peer;
@@ -97,6 +97,13 @@ pub(crate) struct Api {
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) sources: Option<Sources>,
     pub(crate) books: Arc<AddressBooks>,
+}
+
+impl Api {
+    /// Number of shards: groups 1 to this number have accounts and queues.
+    pub(crate) async fn shards(&self) -> Result<u32, ApiError> {
+        Ok(self.client.read(queries::cluster()).await?.map_or(0, |cluster| cluster.shards))
+    }
 }
 
 /// Builds the router; only loopback host names are allowed.

@@ -12,7 +12,10 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::stream;
-use securanet_gateway::model::directory::{DirectoryAnswer, DirectoryQuery, Page};
+use securanet_gateway::model::{
+    directory::{DirectoryQuery, Page},
+    queries::TypedQuery,
+};
 use serde::Serialize;
 
 use crate::{Api, ApiError};
@@ -20,10 +23,8 @@ use crate::{Api, ApiError};
 /// Rows per page.
 const PAGE_ROWS: u32 = 500;
 
-/// A kind of listing: extraction, paging and representation of its rows.
+/// A kind of listing: paging and representation of its rows.
 pub(crate) struct Kind<T, V> {
-    /// Extracts the rows of a reply; `None` if the reply has another type.
-    pub(crate) rows: fn(DirectoryAnswer) -> Option<Vec<T>>,
     /// Key of a row; the next page begins behind that of the last row.
     pub(crate) name: fn(&T) -> String,
     /// Representation of a row in the response.
@@ -33,10 +34,10 @@ pub(crate) struct Kind<T, V> {
 /// Responds with all rows.
 pub(crate) async fn answer<T: Send + 'static, V: Serialize + 'static>(
     api: &Api,
-    query: impl Fn(Page) -> DirectoryQuery + Send + Sync + 'static,
+    query: impl Fn(Page) -> TypedQuery<DirectoryQuery, Vec<T>> + Send + Sync + 'static,
     kind: Kind<T, V>,
 ) -> Result<Response, ApiError> {
-    let first = page(api, &query, &kind, None).await?;
+    let first = page(api, &query, None).await?;
     let begun = (api.clone(), query, kind, Some(first), true);
     let body = stream::try_unfold(begun, |(api, query, kind, rows, is_first)| async move {
         let Some(rows) = rows else { return Ok(None) };
@@ -45,21 +46,19 @@ pub(crate) async fn answer<T: Send + 'static, V: Serialize + 'static>(
             return Ok(Some((Bytes::from_static(end.as_bytes()), (api, query, kind, None, false))));
         };
         let text = text(rows, kind.view, is_first)?;
-        let next = page(&api, &query, &kind, Some(last)).await;
+        let next = page(&api, &query, Some(last)).await;
         let next = next.map_err(|error| io::Error::other(format!("{error:?}")))?;
         Ok::<_, io::Error>(Some((text, (api, query, kind, Some(next), false))))
     });
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(body)).into_response())
 }
 
-async fn page<T, V>(
+async fn page<T>(
     api: &Api,
-    query: &impl Fn(Page) -> DirectoryQuery,
-    kind: &Kind<T, V>,
+    query: &impl Fn(Page) -> TypedQuery<DirectoryQuery, Vec<T>>,
     after: Option<String>,
 ) -> Result<Vec<T>, ApiError> {
-    let answer = api.client.query_directory(query(Page { after, rows_max: PAGE_ROWS })).await?;
-    (kind.rows)(answer).ok_or_else(|| ApiError::unexpected_reply("a listing"))
+    Ok(api.client.read(query(Page { after, rows_max: PAGE_ROWS })).await?)
 }
 
 /// Serialises rows, each with a comma before it; the very first one has the opening bracket instead.

@@ -3,7 +3,8 @@
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::model::{
     Address,
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, List},
+    directory::{DirectoryCommand, List},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -51,9 +52,8 @@ pub(crate) struct NewList {
 /// Lists distribution lists, sorted by domain and local part.
 #[utoipa::path(get, path = "/v1/lists", responses((status = 200, body = [ListView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
-    let rows = |answer| if let DirectoryAnswer::Lists(rows) = answer { Some(rows) } else { None };
-    let kind = Kind { rows, name: |list: &List| list.address.canonical(), view: ListView::from };
-    listing::answer(&api, DirectoryQuery::Lists, kind).await
+    let kind = Kind { name: |list: &List| list.address.canonical(), view: ListView::from };
+    listing::answer(&api, queries::lists, kind).await
 }
 
 /// Shows a distribution list.
@@ -64,11 +64,8 @@ pub(crate) async fn show(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<ListView>, ApiError> {
     let stored = names::existing(&api.client, &address).await?;
-    match api.client.query_directory(DirectoryQuery::List(stored)).await? {
-        DirectoryAnswer::List(Some(list)) => Ok(Json(list.into())),
-        DirectoryAnswer::List(None) => Err(ApiError::not_found(format!("list {address}"))),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let list = api.client.read(queries::list(stored)).await?;
+    list.map(|list| Json(list.into())).ok_or_else(|| ApiError::not_found(format!("list {address}")))
 }
 
 /// Creates a distribution list, or replaces its members and owner.

@@ -3,15 +3,16 @@
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
     MailboxName,
-    account::{AccountAnswer, AccountCommand, AccountQuery, AccountReply, MailboxInfo},
+    account::{AccountCommand, AccountReply, MailboxInfo},
     directory::Account,
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
     Api, ApiError, Problem,
-    accounts::{command, find, location, query_account},
+    accounts::{command, find, location},
     input,
     input::PathParams,
 };
@@ -62,11 +63,9 @@ pub(crate) struct NewName {
 
 /// The mailbox with this name.
 pub(crate) async fn by_name(api: &Api, account: &Account, name: &str) -> Result<MailboxInfo, ApiError> {
-    match query_account(api, account, AccountQuery::MailboxByName(MailboxName::parse(name)?)).await? {
-        AccountAnswer::Mailbox(Some(info)) => Ok(*info),
-        AccountAnswer::Mailbox(None) => Err(ApiError::not_found(format!("mailbox {name}"))),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let info =
+        api.client.read_account(location(account), queries::mailbox_by_name(MailboxName::parse(name)?)).await??;
+    info.map(|info| *info).ok_or_else(|| ApiError::not_found(format!("mailbox {name}")))
 }
 
 fn done(reply: AccountReply) -> Result<(), ApiError> {
@@ -81,10 +80,8 @@ pub(crate) async fn list(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<Vec<MailboxView>>, ApiError> {
     let account = find(&api, &address).await?;
-    match query_account(&api, &account, AccountQuery::Mailboxes).await? {
-        AccountAnswer::Mailboxes(rows) => Ok(Json(rows.into_iter().map(MailboxView::from).collect())),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let rows = api.client.read_account(location(&account), queries::mailboxes()).await??;
+    Ok(Json(rows.into_iter().map(MailboxView::from).collect()))
 }
 
 /// Creates a mailbox and its missing parents.

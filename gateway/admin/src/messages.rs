@@ -19,11 +19,10 @@ use futures::{StreamExt, stream};
 use securanet_gateway::{
     model::{
         EmailId, Flags, KeyedHash, Keyword, SystemFlags, Uid, UnixMillis,
-        account::{
-            AccountAnswer, AccountCommand, AccountQuery, AccountReply, AppendMessage, FlagChange, Message, UidSet,
-        },
+        account::{AccountCommand, AccountReply, AppendMessage, FlagChange, Message, UidSet},
         content::Ingested,
         directory::Account,
+        queries,
     },
     store::Content,
 };
@@ -33,7 +32,7 @@ use utoipa::ToSchema;
 
 use crate::{
     Api, ApiError, Problem,
-    accounts::{command, find, location, query_account},
+    accounts::{command, find, location},
     input,
     input::{PathParams, QueryParams},
     line_endings::{Fault, LineEndings},
@@ -135,11 +134,8 @@ pub(crate) async fn list(
     let mailbox = by_name(&api, &account, &listing.mailbox).await?.id;
     let Some(first) = listing.after_uid.checked_add(1) else { return Ok(Json(Vec::new())) };
     let uids = UidSet::from_ranges([(Uid::new(first), Uid::new(u32::MAX))]);
-    let query = AccountQuery::Messages { mailbox, uids, with_summary: false, rows_max: ROWS_MAX };
-    match query_account(&api, &account, query).await? {
-        AccountAnswer::Messages(rows) => Ok(Json(rows.into_iter().map(MessageView::from).collect())),
-        _ => Err(ApiError::unexpected_reply("messages")),
-    }
+    let rows = api.client.read_account(location(&account), queries::messages(mailbox, uids, false, ROWS_MAX)).await??;
+    Ok(Json(rows.into_iter().map(MessageView::from).collect()))
 }
 
 /// Imports one message, sent as the body with CRLF line endings. Responds with 200 if the key was used before.
@@ -273,13 +269,9 @@ pub(crate) async fn update(
 
 async fn email(api: &Api, account: &Account, mailbox: &str, uid: Uid) -> Result<EmailId, ApiError> {
     let mailbox = by_name(api, account, mailbox).await?.id;
-    let query = AccountQuery::States { mailbox, uids: UidSet::from_uids([uid]), rows_max: 1 };
-    match query_account(api, account, query).await? {
-        AccountAnswer::States(rows) => {
-            rows.first().map(|row| row.email).ok_or_else(|| ApiError::not_found(format!("message with UID {uid}")))
-        }
-        _ => Err(ApiError::unexpected_reply("states")),
-    }
+    let rows =
+        api.client.read_account(location(account), queries::states(mailbox, UidSet::from_uids([uid]), 1)).await??;
+    rows.first().map(|row| row.email).ok_or_else(|| ApiError::not_found(format!("message with UID {uid}")))
 }
 
 fn stream_of(content: Box<dyn Content>) -> impl futures::Stream<Item = Result<Bytes, std::io::Error>> {

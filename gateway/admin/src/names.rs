@@ -17,7 +17,8 @@ use securanet_gateway::{
     },
     model::{
         Address,
-        directory::{Account, Alias, DirectoryAnswer, DirectoryQuery, List, Page},
+        directory::{Account, Alias, DirectoryQuery, List, Page},
+        queries::{self, TypedQuery},
     },
     store::client::StoreClient,
 };
@@ -146,18 +147,9 @@ impl From<NameError> for ApiError {
 
 async fn read(client: &StoreClient) -> Result<UnnormalisedAddresses, ApiError> {
     let mut unnormalised = UnnormalisedAddresses::default();
-    let accounts = |answer| if let DirectoryAnswer::Accounts(rows) = answer { Some(rows) } else { None };
-    visit(
-        client,
-        |page| DirectoryQuery::Accounts(None, page),
-        accounts,
-        |account: Account| unnormalised.add(account.address),
-    )
-    .await?;
-    let aliases = |answer| if let DirectoryAnswer::Aliases(rows) = answer { Some(rows) } else { None };
-    visit(client, DirectoryQuery::Aliases, aliases, |alias: Alias| unnormalised.add(alias.address)).await?;
-    let lists = |answer| if let DirectoryAnswer::Lists(rows) = answer { Some(rows) } else { None };
-    visit(client, DirectoryQuery::Lists, lists, |list: List| unnormalised.add(list.address)).await?;
+    visit(client, |page| queries::accounts(None, page), |account| unnormalised.add(account.address)).await?;
+    visit(client, queries::aliases, |alias| unnormalised.add(alias.address)).await?;
+    visit(client, queries::lists, |list| unnormalised.add(list.address)).await?;
     Ok(unnormalised)
 }
 
@@ -186,14 +178,12 @@ impl Row for List {
 
 async fn visit<T: Row>(
     client: &StoreClient,
-    query: impl Fn(Page) -> DirectoryQuery,
-    rows: impl Fn(DirectoryAnswer) -> Option<Vec<T>>,
+    query: impl Fn(Page) -> TypedQuery<DirectoryQuery, Vec<T>>,
     mut each: impl FnMut(T),
 ) -> Result<(), ApiError> {
     let mut after = None;
     loop {
-        let answer = client.query_directory(query(Page { after, rows_max: PAGE_ROWS })).await?;
-        let rows = rows(answer).ok_or_else(|| ApiError::unexpected_reply("a listing"))?;
+        let rows = client.read(query(Page { after, rows_max: PAGE_ROWS })).await?;
         let Some(last) = rows.last() else { return Ok(()) };
         after = Some(last.canonical());
         rows.into_iter().for_each(&mut each);

@@ -7,8 +7,9 @@ use securanet_gateway::{
     link::{JoinTicket, fingerprint, sha256},
     model::{
         GroupId, NodeName, ReplicaId, StoreError,
-        directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+        directory::DirectoryCommand,
         nodes::{JoinToken, Node, NodeState},
+        queries,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -200,11 +201,9 @@ pub(crate) async fn add_token(
     let token = JoinToken { digest: sha256(&secret), expires, replaces };
     // Stored first: on a gateway, the refusal advises the operator to run this command on a store.
     change(&api, DirectoryCommand::PutJoinToken(token)).await?;
-    let authority = match api.client.query_directory(DirectoryQuery::Authority).await {
-        Ok(DirectoryAnswer::Authority(Some(authority))) => authority,
-        Ok(other) => return Err(ApiError::unexpected_reply(other)),
-        Err(error) => return Err(ApiError::from(error).remedy("run this command on a store")),
-    };
+    let authority = api.client.read(queries::authority()).await;
+    let authority = authority.map_err(|error| ApiError::from(error).remedy("run this command on a store"))?;
+    let authority = authority.ok_or_else(|| ApiError::internal("the directory does not have the cluster's CA"))?;
     let authority = fingerprint(&authority.certificate);
     let authority =
         authority.ok_or_else(|| ApiError::internal("the certificate of the cluster's CA cannot be read"))?;
@@ -212,8 +211,5 @@ pub(crate) async fn add_token(
 }
 
 async fn nodes(api: &Api) -> Result<Vec<Node>, ApiError> {
-    match api.client.query_directory(DirectoryQuery::Nodes).await? {
-        DirectoryAnswer::Nodes(nodes) => Ok(nodes),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read(queries::nodes()).await?)
 }

@@ -8,11 +8,10 @@ use securanet_gateway::{
     login::password,
     model::{
         AppPasswordId, DomainName,
-        directory::{
-            AppPassword, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply, Verifiers,
-        },
+        directory::{AppPassword, DirectoryCommand, DirectoryRefusal, DirectoryReply, Verifiers},
         policy::Scope,
         protection::{AppPasswordRule, ProtectionCommand, Restrictions},
+        queries,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -121,10 +120,8 @@ pub(crate) async fn verifiers(api: &Api, domain: &DomainName, text: String) -> R
 
 async fn keeps_scram(api: &Api, domain: &DomainName) -> Result<bool, ApiError> {
     let scope = Scope::Domain(domains::find(api, domain).await?.id);
-    match api.client.query_directory(DirectoryQuery::Policy("login.scram".to_owned(), scope)).await? {
-        DirectoryAnswer::Policy(policy) => Ok(policy.is_none_or(|(value, _)| value == "true")),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let policy = api.client.read(queries::policy("login.scram", scope)).await?;
+    Ok(policy.is_none_or(|(value, _)| value == "true"))
 }
 
 /// Sets or removes the password; open sessions end within a second.
@@ -153,14 +150,10 @@ pub(crate) async fn list_app(
     PathParams(address): PathParams<String>,
 ) -> Result<Json<Vec<AppPasswordView>>, ApiError> {
     let account = find(&api, &address).await?;
-    match api.client.query_directory(DirectoryQuery::Credentials(account.address.to_string())).await? {
-        DirectoryAnswer::Credentials(found) => {
-            let passwords = found.map(|found| found.app_passwords).unwrap_or_default();
-            let restrictions = api.client.restrictions(&account).await?;
-            Ok(Json(passwords.into_iter().map(|password| AppPasswordView::new(password, &restrictions)).collect()))
-        }
-        _ => Err(ApiError::unexpected_reply("credentials")),
-    }
+    let found = api.client.read(queries::credentials(account.address.to_string())).await?;
+    let passwords = found.map(|found| found.app_passwords).unwrap_or_default();
+    let restrictions = api.client.restrictions(&account).await?;
+    Ok(Json(passwords.into_iter().map(|password| AppPasswordView::new(password, &restrictions)).collect()))
 }
 
 /// Creates an app password, which is shown only once.

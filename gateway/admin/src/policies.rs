@@ -4,8 +4,9 @@ use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::source::VERIFY_RECIPIENTS;
 use securanet_gateway::model::{
     DomainName,
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+    directory::DirectoryCommand,
     policy::{self, Kind, Scope},
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -106,10 +107,7 @@ async fn scope(api: &Api, domain: Option<&str>, account: Option<&str>) -> Result
 /// Lists all policies with the values that are set.
 #[utoipa::path(get, path = "/v1/policies", responses((status = 200, body = [PolicyView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Json<Vec<PolicyView>>, ApiError> {
-    let set = match api.client.query_directory(DirectoryQuery::Policies).await? {
-        DirectoryAnswer::Policies(set) => set,
-        other => return Err(ApiError::unexpected_reply(other)),
-    };
+    let set = api.client.read(queries::policies()).await?;
     let values = |key: &str| {
         let own = set.iter().filter(|(set_key, ..)| set_key == key);
         own.map(|(_, scope, value)| PolicyValue { scope: scope_text(*scope), value: value.clone() }).collect()
@@ -136,15 +134,10 @@ pub(crate) async fn show(
     QueryParams(query): QueryParams<ScopeQuery>,
 ) -> Result<Json<PolicyValue>, ApiError> {
     let scope = scope(&api, query.domain.as_deref(), query.account.as_deref()).await?;
-    match api.client.query_directory(DirectoryQuery::Policy(key.clone(), scope)).await? {
-        DirectoryAnswer::Policy(Some((value, scope))) => {
-            Ok(Json(PolicyValue { scope: scope.map_or_else(|| "default".to_owned(), scope_text), value }))
-        }
-        DirectoryAnswer::Policy(None) => {
-            Err(ApiError::not_found(format!("policy {key}")).remedy("`securanet policy list` shows them all"))
-        }
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let Some((value, scope)) = api.client.read(queries::policy(&key, scope)).await? else {
+        return Err(ApiError::not_found(format!("policy {key}")).remedy("`securanet policy list` shows them all"));
+    };
+    Ok(Json(PolicyValue { scope: scope.map_or_else(|| "default".to_owned(), scope_text), value }))
 }
 
 /// Sets a policy.

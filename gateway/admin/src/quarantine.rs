@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
-    Freshness,
-    screening::{
-        Decision, GROUP, Quarantined, Record, ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply,
-    },
+    Freshness, Query,
+    queries::{self, ReleaseProgress, TypedQuery},
+    screening::{Decision, GROUP, Quarantined, Record, ScreeningCommand, ScreeningReply},
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -142,10 +141,8 @@ pub(crate) async fn records(
     QueryParams(RecordsQuery { message_id }): QueryParams<RecordsQuery>,
 ) -> Result<Json<Vec<RecordView>>, ApiError> {
     let bare = message_id.trim().trim_start_matches('<').trim_end_matches('>').to_owned();
-    match query(&api, ScreeningQuery::Records(bare)).await? {
-        ScreeningAnswer::Records(records) => Ok(Json(records.into_iter().map(RecordView::from).collect())),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let records = read(&api, queries::screening_records(bare)).await?;
+    Ok(Json(records.into_iter().map(RecordView::from).collect()))
 }
 
 /// Lists quarantined messages.
@@ -156,7 +153,9 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(listing): QueryParams<ListQuery>,
 ) -> Result<Json<QuarantinePage>, ApiError> {
-    page(&api, ScreeningQuery::List(listing.after)).await.map(Json)
+    let (messages, next) = read(&api, queries::quarantine_page(listing.after)).await?;
+    let messages = messages.into_iter().map(QuarantinedView::from).collect();
+    Ok(Json(QuarantinePage { messages, next: next.to_string() }))
 }
 
 /// Shows a quarantined message.
@@ -166,7 +165,8 @@ pub(crate) async fn show(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<QuarantinedView>, ApiError> {
-    page(&api, ScreeningQuery::Show(number(&id)?)).await?.messages.pop().map(Json).ok_or_else(|| not_found(&id))
+    let message = read(&api, queries::quarantined(number(&id)?)).await?;
+    message.map(|message| Json(message.into())).ok_or_else(|| not_found(&id))
 }
 
 /// Delivers a quarantined message to its recipients, and waits up to 15 seconds for their mailboxes.
@@ -183,9 +183,7 @@ pub(crate) async fn release(
     tracing::info!(id, accounts, outbound, "quarantined message released");
     let deadline = Instant::now() + RELEASE_PATIENCE;
     while Instant::now() < deadline {
-        if let Ok(ScreeningAnswer::Progress { pending: 0, held }) =
-            query(&api, ScreeningQuery::Progress(items.clone())).await
-        {
+        if let Ok(ReleaseProgress { pending: 0, held }) = read(&api, queries::release_progress(items.clone())).await {
             return Ok(Json(Released { received: Some(accounts.saturating_sub(held)), accounts, held, outbound }));
         }
         sleep(RELEASE_PAUSE).await;
@@ -202,18 +200,8 @@ pub(crate) async fn remove(State(api): State<Api>, PathParams(id): PathParams<St
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn query(api: &Api, query: ScreeningQuery) -> Result<ScreeningAnswer, ApiError> {
-    Ok(api.client.query_screening(GROUP, query, Freshness::Now).await?)
-}
-
-async fn page(api: &Api, asked: ScreeningQuery) -> Result<QuarantinePage, ApiError> {
-    match query(api, asked).await? {
-        ScreeningAnswer::Quarantined(messages, next) => Ok(QuarantinePage {
-            messages: messages.into_iter().map(QuarantinedView::from).collect(),
-            next: next.to_string(),
-        }),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+async fn read<T>(api: &Api, query: TypedQuery<Query, T>) -> Result<T, ApiError> {
+    Ok(api.client.read_group(GROUP, query, Freshness::Now).await?)
 }
 
 async fn change(api: &Api, id: &str, command: ScreeningCommand) -> Result<ScreeningReply, ApiError> {

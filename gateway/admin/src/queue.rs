@@ -2,12 +2,12 @@
 
 use axum::{Json, extract::State};
 use securanet_gateway::model::{
-    Address, Answer, Command, Freshness, GroupId, Query, RecipientAddress, Reply, ReversePath,
-    directory::{DirectoryAnswer, DirectoryQuery},
+    Address, Command, Freshness, GroupId, RecipientAddress, Reply, ReversePath,
     outbound::{
-        Action, Attempt, Filter, ItemView, Origin, OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply,
-        Outcome, RecipientId, RecipientView, State as RecipientState,
+        Action, Attempt, Filter, ItemView, Origin, OutboundCommand, OutboundReply, Outcome, RecipientId, RecipientView,
+        State as RecipientState,
     },
+    queries,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -280,21 +280,6 @@ fn view(group: GroupId, item: ItemView) -> QueuedView {
     }
 }
 
-async fn query_outbound(api: &Api, group: GroupId, query: OutboundQuery) -> Result<OutboundAnswer, ApiError> {
-    match api.client.store().query(group, Query::Outbound(query), Freshness::Now).await?.answer {
-        Answer::Outbound(answer) => Ok(answer),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
-}
-
-/// Number of shards: groups 1 to this number have queues.
-async fn shards(api: &Api) -> Result<u32, ApiError> {
-    match api.client.query_directory(DirectoryQuery::Cluster).await? {
-        DirectoryAnswer::Cluster(cluster) => Ok(cluster.map_or(0, |cluster| cluster.shards)),
-        _ => Err(ApiError::unexpected_reply("the cluster's facts")),
-    }
-}
-
 fn sender_of(text: &str) -> Result<ReversePath, ApiError> {
     match text.trim_start_matches('<').trim_end_matches('>') {
         "" => Ok(ReversePath::Null),
@@ -324,10 +309,7 @@ async fn page(
     before: Option<u64>,
     rows_max: u32,
 ) -> Result<(Vec<ItemView>, Option<u64>), ApiError> {
-    match query_outbound(api, group, OutboundQuery::Items { filter, before, rows_max }).await? {
-        OutboundAnswer::Items(items, next) => Ok((items, next)),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read_group(group, queries::outbound_items(filter, before, rows_max), Freshness::Now).await?)
 }
 
 /// Lists the outbound queue in pages, ordered by group, newest first.
@@ -344,7 +326,7 @@ pub(crate) async fn list(
     let ListQuery { destination, sender, recipient, ended, after } = &listing;
     let filter = filter(destination.as_ref(), sender.as_ref(), recipient.as_ref(), *ended)?;
     let after = after.as_deref().map(ItemId::parse).transpose()?;
-    let shards = shards(&api).await?;
+    let shards = api.shards().await?;
     let mut group = after.map_or(1, |after| after.group.get());
     let mut before = after.map(|after| after.item).filter(|item| *item > 0);
     let mut items = Vec::new();
@@ -368,14 +350,11 @@ pub(crate) async fn list(
 
 async fn find(api: &Api, id: &str) -> Result<(GroupId, ItemView), ApiError> {
     let ItemId { group, item } = ItemId::parse(id)?;
-    if group.get() > shards(api).await? {
+    if group.get() > api.shards().await? {
         return Err(ApiError::not_found(format!("item {id} in the queue")));
     }
-    match query_outbound(api, group, OutboundQuery::Item(item)).await? {
-        OutboundAnswer::Item(Some(view)) => Ok((group, *view)),
-        OutboundAnswer::Item(None) => Err(ApiError::not_found(format!("item {id} in the queue"))),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let view = api.client.read_group(group, queries::outbound_item(item), Freshness::Now).await?;
+    view.map(|view| (group, *view)).ok_or_else(|| ApiError::not_found(format!("item {id} in the queue")))
 }
 
 /// Shows an item with all its attempts.
@@ -462,7 +441,7 @@ pub(crate) async fn operate(
             .remedy("specify an id, a destination, a sender or a recipient, or select all items (--all)"));
     }
     let mut operated = Operated { warning, ..Operated::default() };
-    for group in (1..=shards(&api).await?).map(GroupId::new) {
+    for group in (1..=api.shards().await?).map(GroupId::new) {
         let mut before = None;
         loop {
             let (items, next) = page(&api, group, filter.clone(), before, ROWS_MAX).await?;
@@ -520,15 +499,13 @@ pub(crate) async fn trace(
     let bare = message_id.trim().trim_start_matches('<').trim_end_matches('>');
     let mut views = Vec::new();
     let log_id = log_id_created(bare);
-    for group in (1..=shards(&api).await?).map(GroupId::new) {
+    for group in (1..=api.shards().await?).map(GroupId::new) {
         if let Some(log_id_created) = log_id {
             views.extend(by_log_id(&api, group, bare, log_id_created).await?.into_iter().map(|item| view(group, item)));
         }
         for written in [format!("<{bare}>"), bare.to_owned()] {
-            match query_outbound(&api, group, OutboundQuery::ByMessageId(written)).await? {
-                OutboundAnswer::Items(items, _) => views.extend(items.into_iter().map(|item| view(group, item))),
-                other => return Err(ApiError::unexpected_reply(other)),
-            }
+            let items = api.client.read_group(group, queries::outbound_by_message_id(written), Freshness::Now).await?;
+            views.extend(items.into_iter().map(|item| view(group, item)));
         }
     }
     if views.is_empty() {

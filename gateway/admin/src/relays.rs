@@ -3,7 +3,8 @@
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
     DomainName,
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
+    directory::DirectoryCommand,
+    queries,
     sending::{CertificateDigest, Network, RelayGrant, RelayRecipients},
 };
 use serde::{Deserialize, Serialize};
@@ -73,10 +74,8 @@ pub(crate) struct RelaySet {
 /// Lists relay grants, sorted by name.
 #[utoipa::path(get, path = "/v1/relays", responses((status = 200, body = [RelayView])))]
 pub(crate) async fn list(State(api): State<Api>) -> Result<Json<Vec<RelayView>>, ApiError> {
-    match api.client.query_directory(DirectoryQuery::RelayGrants).await? {
-        DirectoryAnswer::RelayGrants(grants) => Ok(Json(grants.into_iter().map(RelayView::from).collect())),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let grants = api.client.read(queries::relay_grants()).await?;
+    Ok(Json(grants.into_iter().map(RelayView::from).collect()))
 }
 
 /// Creates or replaces a relay grant.
@@ -110,10 +109,7 @@ pub(crate) async fn put(
 
 /// Refuses a grant that makes an open relay together with the others. Returns a warning if the others already are one.
 async fn check_coverage(api: &Api, grant: &RelayGrant) -> Result<Option<String>, ApiError> {
-    let mut all = match api.client.query_directory(DirectoryQuery::RelayGrants).await? {
-        DirectoryAnswer::RelayGrants(grants) => grants,
-        other => return Err(ApiError::unexpected_reply(other)),
-    };
+    let mut all = api.client.read(queries::relay_grants()).await?;
     all.retain(|other| other.name != grant.name && !other.networks.is_empty());
     let others = all.iter().map(|other| other.name.as_str()).collect::<Vec<_>>().join(", ");
     if let Some(family) = coverage::nearly_covered_family(&all) {

@@ -2,11 +2,7 @@
 
 use axum::{Json, extract::State};
 use jiff::civil::Date;
-use securanet_gateway::model::{
-    DomainName,
-    directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery},
-    tls_report::TLS_COMMAND_DOMAINS_MAX,
-};
+use securanet_gateway::model::{DomainName, directory::DirectoryCommand, queries, tls_report::TLS_COMMAND_DOMAINS_MAX};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -56,10 +52,7 @@ async fn domains_of(api: &Api, day: u32) -> Result<Vec<DomainName>, ApiError> {
     let mut domains: Vec<DomainName> = Vec::new();
     loop {
         let after = domains.last().cloned();
-        let query = DirectoryQuery::TlsReportDomains { day, after, rows_max: PAGE_ROWS };
-        let DirectoryAnswer::TlsReportDomains(page) = api.client.query_directory(query).await? else {
-            return Err(ApiError::internal("unexpected reply from the store"));
-        };
+        let page = api.client.read(queries::tls_report_domains(day, after, PAGE_ROWS)).await?;
         if page.is_empty() {
             return Ok(domains);
         }
@@ -77,10 +70,7 @@ pub(crate) async fn list(
     let day = day_of(&day)?;
     let mut views = Vec::new();
     for domain in domains_of(&api, day).await? {
-        let query = DirectoryQuery::TlsReport { day, domain };
-        let DirectoryAnswer::TlsReport(report) = api.client.query_directory(query).await? else {
-            return Err(ApiError::internal("unexpected reply from the store"));
-        };
+        let report = api.client.read(queries::tls_report(day, domain)).await?;
         views.extend(report.map(|report| ReportView {
             successes: report.counts.policies.iter().map(|policy| policy.successes).sum(),
             failures: report.counts.policies.iter().map(|policy| policy.failures).sum(),

@@ -12,7 +12,8 @@ use securanet_gateway::{
     model::{
         DomainName, Freshness,
         contacts::{BookCommand, BookRefusal, BookReply, COMPANY_BOOK, COMPANY_CARD_BYTES_MAX, Condition},
-        directory::{DirectoryAnswer, DirectoryQuery, DirectoryRefusal},
+        directory::DirectoryRefusal,
+        queries,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -163,7 +164,7 @@ pub(crate) async fn add(
 ) -> Result<Json<Stored>, ApiError> {
     let domain = new.domain.as_deref().map(|name| DomainName::parse(name.trim())).transpose()?;
     if let Some(name) = &domain
-        && api.client.query_directory(DirectoryQuery::Domain(name.clone())).await? == DirectoryAnswer::Domain(None)
+        && api.client.read(queries::domain(name.clone())).await?.is_none()
     {
         return Err(DirectoryRefusal::ForeignDomain(name.clone()).into());
     }

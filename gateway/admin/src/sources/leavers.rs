@@ -4,9 +4,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use securanet_gateway::{
     login::is_withdrawal_stored,
     model::{
-        Command, Freshness, GroupId, Reply,
+        Command, GroupId, Reply,
         directory::{Credentials, DirectoryCommand, DirectoryRefusal, DirectoryReply},
-        source::{Link, LoginData, Source, SourceAnswer, SourceQuery, StoredEntry, UserState},
+        queries,
+        source::{Link, LoginData, Source, StoredEntry, UserState},
     },
     source::UserAccess,
 };
@@ -52,15 +53,9 @@ fn keeps_app_passwords(link: &Link, access: Option<UserAccess>, is_synchronised:
 async fn holder(api: &Api, entry: &StoredEntry) -> Result<Option<Holder>, ApiError> {
     let Some(account) = &entry.account else { return Ok(None) };
     let is_synchronised = entry.values.is_some();
-    match api.client.query_source(SourceQuery::Login(account.address.canonical()), Freshness::Now).await? {
-        SourceAnswer::Login(data) => {
-            let LoginData { credentials, link, .. } = *data;
-            let credentials =
-                credentials.filter(|found| found.account.id == account.id && !found.app_passwords.is_empty());
-            Ok(credentials.zip(link).map(|(credentials, link)| Holder { credentials, link, is_synchronised }))
-        }
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    let LoginData { credentials, link, .. } = api.client.read(queries::login(account.address.canonical())).await?;
+    let credentials = credentials.filter(|found| found.account.id == account.id && !found.app_passwords.is_empty());
+    Ok(credentials.zip(link).map(|(credentials, link)| Holder { credentials, link, is_synchronised }))
 }
 
 async fn remove(api: &Api, Credentials { account, app_passwords, .. }: &Credentials) -> Result<(), ApiError> {

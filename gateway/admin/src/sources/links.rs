@@ -3,9 +3,9 @@
 use axum::{extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{
-        Freshness,
         directory::Account,
-        source::{Link, SourceAnswer, SourceCommand, SourceName, SourceQuery},
+        queries,
+        source::{Link, SourceCommand, SourceName},
     },
     source::FoundUser,
 };
@@ -46,10 +46,7 @@ pub(crate) async fn of(api: &Api, account: &Account) -> Result<Option<Link>, Api
     if api.sources.is_none() || !api.client.supports_sources() {
         return Ok(None);
     }
-    match api.client.query_source(SourceQuery::Link(account.id), Freshness::Now).await? {
-        SourceAnswer::Link(link) => Ok(link),
-        other => Err(ApiError::unexpected_reply(other)),
-    }
+    Ok(api.client.read(queries::link(account.id)).await?)
 }
 
 /// Links an account to a user of a source. Its own password is removed, and its sessions end.

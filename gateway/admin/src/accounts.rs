@@ -98,6 +98,27 @@ pub(crate) struct NewAccount {
     quota: QuotaView,
 }
 
+/// The checked values of a [`NewAccount`].
+#[derive(Clone)]
+struct RequestedAccount {
+    address: Address,
+    display_name: String,
+    password: Option<Verifiers>,
+    quota: Quota,
+}
+
+impl RequestedAccount {
+    /// The command that creates the account in this site, or in any.
+    fn into_command(self, site: Option<String>) -> Result<DirectoryCommand, ApiError> {
+        let Self { address, display_name, password, quota } = self;
+        let Some(site) = site else {
+            return Ok(DirectoryCommand::CreateAccount { address, display_name, password, quota });
+        };
+        let site = site.parse().map_err(|error| ApiError::unprocessable(format!("site: {error}")))?;
+        Ok(DirectoryCommand::CreateAccountIn { site, address, display_name, password, quota })
+    }
+}
+
 /// Changes to an account; absent fields stay unchanged.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -172,28 +193,20 @@ pub(crate) async fn create(
         (Some(source), None) => Some(links::find_user(&api, source, &address.to_string()).await?),
         (None, _) => None,
     };
-    if let Some((_, user)) = user.as_ref().filter(|_| new.display_name.is_empty()) {
-        new.display_name.clone_from(&user.display_name);
+    if let Some(user) = user.as_ref().filter(|_| new.display_name.is_empty()) {
+        new.display_name.clone_from(&user.found.display_name);
     }
     let quota = Quota::from(new.quota);
     let password = match new.password {
         Some(password) => Some(passwords::verifiers(&api, address.domain(), password).await?),
         None => None,
     };
-    let named = address.clone();
-    let display_name = new.display_name.clone();
-    let verifiers = password.clone();
-    let create = match new.site {
-        None => DirectoryCommand::CreateAccount { address, display_name, password: verifiers, quota },
-        Some(site) => {
-            let site = site.parse().map_err(|error| ApiError::unprocessable(format!("site: {error}")))?;
-            DirectoryCommand::CreateAccountIn { site, address, display_name, password: verifiers, quota }
-        }
-    };
+    let requested = RequestedAccount { address, display_name: new.display_name, password, quota };
+    let create = requested.clone().into_command(new.site)?;
     let account = match api.client.directory(create).await? {
         DirectoryReply::Account(account) => account,
         DirectoryReply::Refused(refusal @ DirectoryRefusal::Exists(_)) => {
-            complete_interrupted(&api, refusal, (&named, new.display_name, password, quota)).await?
+            complete_interrupted(&api, refusal, requested).await?
         }
         DirectoryReply::Refused(refusal) => return Err(refusal.into()),
         other => return Err(ApiError::unexpected_reply(other)),
@@ -215,7 +228,7 @@ pub(crate) async fn create(
 async fn complete_interrupted(
     api: &Api,
     refusal: DirectoryRefusal,
-    (address, display_name, password, quota): (&Address, String, Option<Verifiers>, Quota),
+    RequestedAccount { address, display_name, password, quota }: RequestedAccount,
 ) -> Result<Account, ApiError> {
     let Ok(account) = find_exactly(api, address.clone()).await else { return Err(refusal.into()) };
     let there = api.client.read_account(location(&account), queries::quota()).await?;
@@ -230,7 +243,7 @@ async fn complete_interrupted(
     };
     change(api, update).await?;
     change(api, DirectoryCommand::SetPassword { account: account.id, password }).await?;
-    find_exactly(api, address.clone()).await
+    find_exactly(api, address).await
 }
 
 /// Shows an account with its usage.
@@ -251,7 +264,8 @@ pub(crate) async fn show(
         UserState::Shared => "shared",
         UserState::Missing => "missing",
     });
-    (view.used_bytes, view.used_messages) = (Some(usage.bytes), Some(usage.messages));
+    view.used_bytes = Some(usage.bytes);
+    view.used_messages = Some(usage.messages);
     Ok(Json(view))
 }
 

@@ -79,7 +79,8 @@ pub(crate) async fn secure(
     measures::operate(&api.client, &account, &Action::Hold).await?;
     measures::hold_new_mail(&api.client, &account, false).await?;
     tracing::info!(account = %account.address, "account secured");
-    let (restrictions, (held, held_messages)) = (api.client.restrictions(&account).await?, held(&api, &account).await?);
+    let restrictions = api.client.restrictions(&account).await?;
+    let (held, held_messages) = held(&api, &account).await?;
     let (forwarding, grants) = futures::future::try_join(
         api.client.read(queries::forwarding(id)),
         api.client.read(queries::sending_grants(id)),

@@ -148,7 +148,8 @@ impl Search<'_> {
             let (count, matching) = self.matching(location, mailbox.id, uids).await?;
             seen += count;
             // Counted as a full page, so that gaps between UIDs are bounded too.
-            (here, self.left) = (here.saturating_sub(PAGE_ROWS), self.left.saturating_sub(PAGE_ROWS));
+            here = here.saturating_sub(PAGE_ROWS);
+            self.left = self.left.saturating_sub(PAGE_ROWS);
             for message in matching.iter().rev() {
                 let view = self.view(account, location, mailbox, message).await?;
                 self.found.push(view);

@@ -181,7 +181,8 @@ pub(crate) async fn update(
     PathParams((name, selector)): PathParams<(String, String)>,
     input::Json(new): input::Json<KeyChange>,
 ) -> Result<Json<KeyView>, ApiError> {
-    let (domain, selector): (_, Selector) = (DomainName::parse(&name)?, selector.parse()?);
+    let domain = DomainName::parse(&name)?;
+    let selector: Selector = selector.parse()?;
     let state = DkimState::from(new.state);
     let set = DirectoryCommand::SetDkimState { domain: domain.clone(), selector: selector.clone(), state };
     change(&api, set).await?;
@@ -196,7 +197,8 @@ pub(crate) async fn remove(
     State(api): State<Api>,
     PathParams((name, selector)): PathParams<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
-    let (domain, selector): (_, Selector) = (DomainName::parse(&name)?, selector.parse()?);
+    let domain = DomainName::parse(&name)?;
+    let selector: Selector = selector.parse()?;
     if key(&api, &domain, &selector).await?.state == DkimState::Active {
         let error = ApiError::new(StatusCode::CONFLICT, format!("key {selector} signs the mail of {domain}"));
         return Err(error.remedy("activate another key first, or retire this one"));

@@ -134,7 +134,8 @@ pub(crate) async fn show(
     let domain = find(&api, &DomainName::parse(&name)?).await?;
     let (bytes, messages) = usage(&api, &domain).await?;
     let mut view = DomainView::from(domain);
-    (view.used_bytes, view.used_messages) = (Some(bytes), Some(messages));
+    view.used_bytes = Some(bytes);
+    view.used_messages = Some(messages);
     Ok(Json(view))
 }
 

@@ -31,6 +31,16 @@ pub(crate) struct Kind<T, V> {
     pub(crate) view: fn(T) -> V,
 }
 
+/// State of a listing between two chunks of the response.
+struct Progress<Q, T, V> {
+    api: Api,
+    query: Q,
+    kind: Kind<T, V>,
+    /// The page to send next; `None` when the array is closed.
+    rows: Option<Vec<T>>,
+    is_first: bool,
+}
+
 /// Responds with all rows.
 pub(crate) async fn answer<T: Send + 'static, V: Serialize + 'static>(
     api: &Api,
@@ -38,17 +48,17 @@ pub(crate) async fn answer<T: Send + 'static, V: Serialize + 'static>(
     kind: Kind<T, V>,
 ) -> Result<Response, ApiError> {
     let first = page(api, &query, None).await?;
-    let begun = (api.clone(), query, kind, Some(first), true);
-    let body = stream::try_unfold(begun, |(api, query, kind, rows, is_first)| async move {
-        let Some(rows) = rows else { return Ok(None) };
-        let Some(last) = rows.last().map(kind.name) else {
-            let end = if is_first { "[]" } else { "]" };
-            return Ok(Some((Bytes::from_static(end.as_bytes()), (api, query, kind, None, false))));
+    let begun = Progress { api: api.clone(), query, kind, rows: Some(first), is_first: true };
+    let body = stream::try_unfold(begun, |mut progress| async move {
+        let Some(rows) = progress.rows.take() else { return Ok(None) };
+        let Some(last) = rows.last().map(progress.kind.name) else {
+            let end = if progress.is_first { "[]" } else { "]" };
+            return Ok(Some((Bytes::from_static(end.as_bytes()), progress)));
         };
-        let text = text(rows, kind.view, is_first)?;
-        let next = page(&api, &query, Some(last)).await;
+        let text = text(rows, progress.kind.view, progress.is_first)?;
+        let next = page(&progress.api, &progress.query, Some(last)).await;
         let next = next.map_err(|error| io::Error::other(format!("{error:?}")))?;
-        Ok::<_, io::Error>(Some((text, (api, query, kind, Some(next), false))))
+        Ok::<_, io::Error>(Some((text, Progress { rows: Some(next), is_first: false, ..progress })))
     });
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(body)).into_response())
 }

@@ -4,10 +4,10 @@ use securanet_gateway::model::outbound::Attempt;
 
 /// The cause and the correction, if the remote server's reply is one of them.
 pub(crate) fn explanation(attempt: &Attempt) -> Option<&'static str> {
-    let (4 | 5, 7, detail, true) = (attempt.status.0, attempt.status.1, attempt.status.2, attempt.answer_is_remote)
-    else {
+    let (4 | 5, 7, detail) = attempt.status else { return None };
+    if !attempt.answer_is_remote {
         return None;
-    };
+    }
     Some(match detail {
         23 | 25 => "SPF or the reverse DNS of the sending address is wrong or missing; run `securanet domain check`",
         26 => "neither SPF nor DKIM passed for the domain in From; run `securanet domain check`",

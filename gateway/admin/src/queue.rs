@@ -338,7 +338,10 @@ pub(crate) async fn list(
         let recipients = found.iter().flat_map(|item| &item.recipients);
         lines += recipients.map(|recipient| 1 + recipient.history.len()).sum::<usize>();
         items.extend(found.into_iter().map(|item| view(of, item)));
-        (group, before) = if next.is_some() { (group, next) } else { (group + 1, None) };
+        before = next;
+        if before.is_none() {
+            group += 1;
+        }
         if items.len() >= ROWS_MAX as usize || lines >= PAGE_LINES {
             break;
         }

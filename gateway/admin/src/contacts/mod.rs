@@ -173,7 +173,10 @@ pub(crate) async fn add(
     let mut commands = Vec::new();
     for text in &new.cards {
         match VCard::parse(text).map_err(|error| error.to_string()).and_then(|card| external(card, domain.as_ref())) {
-            Ok((name, card)) => drop((names.push(name), commands.push(card.put()))),
+            Ok((name, card)) => {
+                names.push(name);
+                commands.push(card.put());
+            }
             Err(reason) => stored.refused.push(reason),
         }
         tokio::task::consume_budget().await;

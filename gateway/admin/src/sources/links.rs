@@ -25,19 +25,25 @@ pub(crate) struct NewLink {
     user: Option<String>,
 }
 
+/// A user, and the source in which it was found.
+pub(crate) struct SourceUser {
+    source: SourceName,
+    pub(crate) found: FoundUser,
+}
+
 /// The user with this name in a source.
-pub(crate) async fn find_user(api: &Api, source: &str, user: &str) -> Result<(SourceName, FoundUser), ApiError> {
+pub(crate) async fn find_user(api: &Api, source: &str, user: &str) -> Result<SourceUser, ApiError> {
     let source = super::find(api, source).await?;
     let found = access(api)?.client.find_user(&source, user.trim()).await?;
-    Ok((source.name, found))
+    Ok(SourceUser { source: source.name, found })
 }
 
 pub(crate) async fn link(
     api: &Api,
     account: &Account,
-    (source, user): (SourceName, FoundUser),
+    SourceUser { source, found }: SourceUser,
 ) -> Result<(), ApiError> {
-    let command = SourceCommand::Link { account: account.id, source, entry: user.id, login_names: user.login_names };
+    let command = SourceCommand::Link { account: account.id, source, entry: found.id, login_names: found.login_names };
     change(api, command.into()).await.map(drop)
 }
 

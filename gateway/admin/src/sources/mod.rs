@@ -95,7 +95,7 @@ pub(crate) async fn create(
             ApiError::conflict(format!("source {name} exists already")).remedy("change it with `securanet source set`")
         );
     }
-    let trusted_route = settings.trusted_route((None, None), api.node.routes().as_deref())?;
+    let trusted_route = settings.trusted_route(None, None, api.node.routes().as_deref())?;
     let source = settings.into_new(name, api.node.routes().as_deref())?;
     let source = access(&api)?.client.discover(source).await?;
     Ok((StatusCode::CREATED, put(&api, source, trusted_route).await?))
@@ -111,8 +111,9 @@ pub(crate) async fn update(
 ) -> Result<Json<SourceView>, ApiError> {
     let before = find(&api, &name).await?;
     let trusted_route = api.client.trusted_route(&before.name).await?;
-    let routes_before = (before.exchange.route.as_deref(), trusted_route.as_deref());
-    let trusted_route = settings.trusted_route(routes_before, api.node.routes().as_deref())?;
+    let ordinary_route = before.exchange.route.as_deref();
+    let trusted_route =
+        settings.trusted_route(ordinary_route, trusted_route.as_deref(), api.node.routes().as_deref())?;
     let source = settings.apply(before.clone(), api.node.routes().as_deref())?;
     let is_ldap_unchanged = before == Source { exchange: before.exchange.clone(), ..source.clone() };
     let source = if is_ldap_unchanged { source } else { access(&api)?.client.discover(source).await? };

@@ -71,10 +71,12 @@ impl SourceSettings {
         self.apply(empty, routes)
     }
 
-    /// The trusted route after this change. Mail from the Internet must never take it.
+    /// The trusted route after this change, given the `ordinary` and `trusted` routes before it. Mail from the Internet
+    /// must never take it.
     pub(super) fn trusted_route(
         &self,
-        (ordinary, trusted): (Option<&str>, Option<&str>),
+        ordinary: Option<&str>,
+        trusted: Option<&str>,
         routes: Option<&[String]>,
     ) -> Result<Option<String>, ApiError> {
         let trusted = match self.trusted_route.as_deref().map(str::trim) {

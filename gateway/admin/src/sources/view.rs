@@ -77,7 +77,8 @@ impl From<SyncReport> for RunView {
 
 impl SourceView {
     pub(super) fn new(source: Source, state: SourceState, published_in: Option<String>) -> Self {
-        let (Source { name, kind, servers, reader, mapping, exchange, .. }, now) = (source, clock::now());
+        let Source { name, kind, servers, reader, mapping, exchange, .. } = source;
+        let now = clock::now();
         Self {
             problems: problems::of(&name, &state, now),
             name: name.to_string(),

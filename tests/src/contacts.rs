@@ -53,6 +53,18 @@ pub fn await_listed(server: &Server, text: &str) -> anyhow::Result<()> {
     })
 }
 
+/// Imports so many external contacts.
+pub fn import(server: &Server, count: usize) -> anyhow::Result<String> {
+    let file = server.folder().join("contacts.csv");
+    fs::write(
+        &file,
+        (0..count).fold("Name;E-mail\n".to_owned(), |text, number| {
+            text + &format!("Guest {number};g{number}@remote.example\n")
+        }),
+    )?;
+    server.cli(&["contact", "import", &file.display().to_string()], "")
+}
+
 /// A vCard 3 with further lines, which are separated by `|`.
 #[must_use]
 pub fn card(uid: &str, name: &str, lines: &str) -> String {

@@ -1,27 +1,13 @@
 //! The company address list without a source: accounts, lists, external contacts, and who sees them.
 
-use std::fs;
-
 use anyhow::ensure;
 use securanet_tests::{
-    contacts::{self, Client, await_listed, card},
+    contacts::{self, Client, await_listed, card, import},
     real_ports::wait,
-    server::{DOMAIN, PASSWORD, Server, address},
+    server::{DOMAIN, PASSWORD, address},
 };
 
 use crate::carddav::{query, statuses, sync, token};
-
-/// Imports so many external contacts.
-pub(crate) fn import(server: &Server, count: usize) -> anyhow::Result<String> {
-    let file = server.folder().join("contacts.csv");
-    fs::write(
-        &file,
-        (0..count).fold("Name;E-mail\n".to_owned(), |text, number| {
-            text + &format!("Guest {number};g{number}@remote.example\n")
-        }),
-    )?;
-    server.cli(&["contact", "import", &file.display().to_string()], "")
-}
 
 #[test]
 fn accounts_lists_and_external_contacts_are_listed_and_read_only() -> anyhow::Result<()> {

@@ -1,0 +1,13 @@
+//! Clusters of real processes on loopback, and their failures: kills, stalled disks, wrong clocks and lost sites.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod clocks;
+mod cluster_members;
+mod durable;
+mod gateways;
+mod kill;
+mod link;
+mod outbound_sites;
+mod recover;
+mod sites;
+mod stalled_disk;

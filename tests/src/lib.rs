@@ -23,6 +23,7 @@ pub mod power;
 pub mod random;
 pub mod real_ports;
 pub mod release;
+pub mod restart;
 pub mod sent_messages;
 pub mod server;
 pub mod sources;

@@ -2,7 +2,6 @@
 //! process namespaces of its own, which end with it. This needs root.
 
 use std::{
-    env,
     path::Path,
     process::{Command, Stdio},
     thread::sleep,
@@ -11,7 +10,10 @@ use std::{
 
 use anyhow::ensure;
 
-use crate::server::{PASSWORD, address, must, run};
+use crate::{
+    restart,
+    server::{PASSWORD, address, must, run},
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -39,18 +41,15 @@ pub fn obstacle(programs: &[&str]) -> Option<String> {
     programs.iter().find(missing).map(|name| format!("{name} is not installed"))
 }
 
-/// Runs this test again in the namespaces, with its directory in an environment variable.
+/// Runs the current test again in the namespaces, with its directory in an environment variable. There it must call
+/// [`restart::run_body`].
 ///
 /// # Errors
-/// When it fails there.
-pub fn run_again(test: &str, variable: &str, directory: &Path) -> anyhow::Result<()> {
-    let status = program("unshare", &["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
-        .arg(env::current_exe()?)
-        .args(["--exact", test, "--nocapture"])
-        .env(variable, directory)
-        .status()?;
-    ensure!(status.success(), "{test} in its namespaces: {status}");
-    Ok(())
+/// When it fails there, or its body has not run.
+pub fn run_again(variable: &str, directory: &Path) -> anyhow::Result<()> {
+    let mut unshare = program("unshare", &["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    unshare.env(variable, directory);
+    restart::run_child(unshare)
 }
 
 /// Waits until a condition holds.

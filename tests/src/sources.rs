@@ -34,7 +34,7 @@ pub fn with_directories(body: impl FnOnce() -> anyhow::Result<()>) {
     if !is_in_namespace() {
         drop((template(), unpack("postfix-ldap")));
     }
-    run_in_namespace(std::thread::current().name().expect("a test has a name"), || body().expect("the test"));
+    run_in_namespace(|| body().expect("the test"));
 }
 
 /// The DN of a numbered user of the domain.

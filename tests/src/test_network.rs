@@ -13,6 +13,8 @@ use std::{
 
 use tempfile::TempDir;
 
+use crate::restart;
+
 /// Package sets of the servers; see `rivals/unpack`.
 const SERVERS: [&str; 4] = ["knot", "mail", "exim", "opensmtpd"];
 /// Environment variable that is set inside the namespace.
@@ -26,9 +28,9 @@ pub const VOID: &str = "198.51.100.0/24";
 /// Debian's user and group `news`, which own the mail of the remote servers.
 const NEWS: (u32, u32) = (9, 13);
 
-/// Runs a test's body in a network and process namespace of its own, in which the test binary is started again. `name`
-/// is the test's name. Requires root, as `make test` has in CI; fails without.
-pub fn run_in_namespace(name: &str, body: impl FnOnce()) {
+/// Runs a test's body in a network and process namespace of its own, in which the test binary is started again.
+/// Requires root; fails without.
+pub fn run_in_namespace(body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         ip("link set lo up");
         // A virtual cable without a host at its other end; without ARP the sender gets no error.
@@ -37,19 +39,13 @@ pub fn run_in_namespace(name: &str, body: impl FnOnce()) {
         ip("link set nobody up");
         ip("addr add 203.0.113.1/32 dev lo");
         ip(&format!("route add {VOID} dev void src 203.0.113.1"));
-        return body();
+        return restart::run_body(body);
     }
     // The namespace has no access to the package mirror.
     SERVERS.iter().for_each(|set| drop(unpack(set)));
-    let test = std::env::current_exe().expect("a test has a path");
-    let status = Command::new("unshare")
-        .args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
-        .arg(test)
-        .args(["--exact", name, "--nocapture", "--test-threads=1"])
-        .env(INSIDE, "1")
-        .status()
-        .expect("unshare");
-    assert!(status.success(), "{name} ended with {status} in its namespace (requires root)");
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--"]).env(INSIDE, "1");
+    restart::run_child(unshare).expect("the test in its namespace (requires root)");
 }
 
 /// Unpacks a package set of `rivals/unpack`, unless it is there already; returns its folder.

@@ -1,12 +1,13 @@
 //! Runs each simulation in a process of its own: global state of a process (such as the counter from which tokio draws
 //! the seed of each runtime) would make the second run of a seed differ from the first.
 //!
-//! The process is this test binary again, with the run in an environment variable; it prints the outcome.
+//! The process is the running test again, with the run in an environment variable; it prints the outcome.
 
 use std::{
     env,
     fmt::Write,
-    process::{Command, Stdio},
+    process::{Command, Output, Stdio},
+    thread,
 };
 
 use crate::{
@@ -15,14 +16,31 @@ use crate::{
 };
 
 const RUN: &str = "SECURANET_SIM_RUN";
-/// The test that runs in the other process.
-const TEST: &str = "run_in_this_process_keeps_every_promise";
 
-/// Runs a seed in a process of its own.
-pub(crate) fn run(seed: u64, recording: Recording) -> Outcome {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", TEST, "--nocapture"]).env(RUN, format!("{seed} {}", recording as u8));
-    let output = command.stdin(Stdio::null()).output().unwrap();
+/// Starts the running test again for each seed.
+pub(crate) struct Apart {
+    test: String,
+}
+
+impl Apart {
+    /// Must be the first call of a test. In a process that was started for a seed, it runs that seed and returns `None`.
+    pub(crate) fn for_this_test() -> Option<Self> {
+        if let Ok(run) = env::var(RUN) {
+            run_requested(&run);
+            return None;
+        }
+        Some(Self { test: thread::current().name().expect("the thread of a test has its name").to_owned() })
+    }
+
+    /// Runs a seed in a process of its own. A process that prints no outcome counts as a broken promise.
+    pub(crate) fn run(&self, seed: u64, recording: Recording) -> Outcome {
+        let mut command = Command::new(env::current_exe().unwrap());
+        command.args(["--exact", &self.test, "--nocapture"]).env(RUN, format!("{seed} {}", recording as u8));
+        read_outcome(seed, recording, &command.stdin(Stdio::null()).output().unwrap())
+    }
+}
+
+fn read_outcome(seed: u64, recording: Recording, output: &Output) -> Outcome {
     let text = String::from_utf8_lossy(&output.stdout);
     let mut outcome = Outcome { seed, ..Outcome::default() };
     for line in text.lines() {
@@ -48,9 +66,8 @@ pub(crate) fn run(seed: u64, recording: Recording) -> Outcome {
     outcome
 }
 
-/// Runs the seed that the environment variable names, and prints the outcome; without the variable, the first seed.
-pub(crate) fn run_requested() -> Outcome {
-    let run = env::var(RUN).unwrap_or_else(|_| "0 0".to_owned());
+/// Runs the seed that the value of the environment variable names, and prints the outcome.
+fn run_requested(run: &str) {
     let (seed, recording) = run.split_once(' ').unwrap();
     let recording = match recording {
         "0" => Recording::Ours,
@@ -66,5 +83,10 @@ pub(crate) fn run_requested() -> Outcome {
     let Outcome { hash, events, millis, .. } = &outcome;
     writeln!(text, "events: {events}\nmillis: {millis}\nhash: {hash}").unwrap();
     print!("{text}");
-    outcome
+}
+
+#[test]
+fn process_that_runs_no_test_breaks_a_promise() {
+    let outcome = Apart { test: "no_such_test".to_owned() }.run(0, Recording::Ours);
+    assert!(outcome.broken.len() == 1 && outcome.broken[0].contains("running 0 tests"), "{:?}", outcome.broken);
 }

@@ -32,8 +32,8 @@ use std::{
     time::Instant,
 };
 
-use apart::run;
-use run::Outcome;
+use apart::Apart;
+use run::{Outcome, run_here};
 use trace::Recording;
 
 /// Seeds that are run twice.
@@ -90,8 +90,8 @@ fn run_all(seeds: Range<u64>, each: impl Fn(u64) -> Outcome + Sync) -> Vec<Outco
 }
 
 /// The first difference between two more runs of a seed.
-fn first_difference(seed: u64) -> String {
-    let (one, other) = (run(seed, Recording::Kept).kept, run(seed, Recording::Kept).kept);
+fn first_difference(apart: &Apart, seed: u64) -> String {
+    let (one, other) = (apart.run(seed, Recording::Kept).kept, apart.run(seed, Recording::Kept).kept);
     let Some(at) = one.iter().zip(&other).position(|(one, other)| one != other) else {
         return format!("two runs differed, two more do not, of {} and {} events", one.len(), other.len());
     };
@@ -101,10 +101,11 @@ fn first_difference(seed: u64) -> String {
 
 #[test]
 fn seed_gives_the_same_run_twice_to_the_last_byte() {
+    let Some(apart) = Apart::for_this_test() else { return };
     let outcomes = run_all(TWICE, |seed| {
-        let (mut one, other) = (run(seed, Recording::All), run(seed, Recording::All));
+        let (mut one, other) = (apart.run(seed, Recording::All), apart.run(seed, Recording::All));
         if (&one.hash, one.events) != (&other.hash, other.events) {
-            one.broken.push(first_difference(seed));
+            one.broken.push(first_difference(&apart, seed));
         }
         one
     });
@@ -118,16 +119,17 @@ fn seed_gives_the_same_run_twice_to_the_last_byte() {
 
 #[test]
 fn run_in_this_process_keeps_every_promise() {
-    let outcome = apart::run_requested();
+    let outcome = run_here(0, Recording::Ours);
     assert!(outcome.broken.is_empty(), "{:#?}", outcome.broken);
 }
 
 #[test]
 fn every_seed_keeps_every_promise() {
+    let Some(apart) = Apart::for_this_test() else { return };
     let (seeds, begun) = (seeds(), Instant::now());
     let recording =
         if std::env::var_os("SECURANET_SIM_PRINT").is_some() { Recording::Printed } else { Recording::Ours };
-    let outcomes = run_all(seeds.clone(), |seed| run(seed, recording));
+    let outcomes = run_all(seeds.clone(), |seed| apart.run(seed, recording));
     let mut counts = BTreeMap::<&String, (u64, u64)>::new();
     for (what, times) in outcomes.iter().flat_map(|outcome| &outcome.counts) {
         let (all, runs) = counts.entry(what).or_default();

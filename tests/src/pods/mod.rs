@@ -37,7 +37,10 @@ use self::{
     runtime::Runtime,
     services::Services,
 };
-use crate::real_ports::{obstacle, run_again};
+use crate::{
+    real_ports::{obstacle, run_again},
+    restart,
+};
 
 /// Interval of all control loops.
 const TICK: Duration = Duration::from_millis(100);
@@ -58,14 +61,16 @@ pub fn run(engine: Engine, test: impl FnOnce(&Arc<Runner>) -> anyhow::Result<()>
         // The namespaces have no network for the installation.
         manifests::tools();
         let folder = tempfile::Builder::new().prefix("pods-").tempdir().unwrap();
-        return run_again(thread::current().name().expect("the test's name"), INSIDE, folder.path()).unwrap();
+        return run_again(INSIDE, folder.path()).unwrap();
     };
-    let runner = Runner::start(Path::new(&folder), engine).unwrap();
-    let result = test(&runner);
-    if result.is_err() {
-        runner.print_logs();
-    }
-    result.unwrap();
+    restart::run_body(|| {
+        let runner = Runner::start(Path::new(&folder), engine).unwrap();
+        let result = test(&runner);
+        if result.is_err() {
+            runner.print_logs();
+        }
+        result.unwrap();
+    });
 }
 
 /// The objects and pods of one or more Kubernetes clusters.

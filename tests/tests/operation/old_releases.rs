@@ -122,7 +122,7 @@ fn data_of_earlier_releases_is_readable() {
 /// In a namespace, because the server connects to its source; with the fixture's clock, because bans and quarantine expire.
 #[test]
 fn contacts_sources_bans_and_quarantine_of_earlier_releases_are_readable() {
-    run_in_namespace("contacts_sources_bans_and_quarantine_of_earlier_releases_are_readable", || {
+    run_in_namespace(|| {
         let mut folders: Vec<_> = fs::read_dir(FIXTURES).unwrap().map(|entry| entry.unwrap().path()).collect();
         folders.retain(|folder| !MAIL_ONLY.iter().any(|name| folder.ends_with(name)));
         assert!(!folders.is_empty());

@@ -7,4 +7,5 @@ mod deploy;
 mod fuzz_targets;
 mod licences;
 mod manual;
+mod restarts;
 mod wording;

@@ -18,11 +18,11 @@ use securanet_tests::{
     container::{Containers, Image},
     dialogue::Dialogue,
     real_ports::{message, obstacle, open_loopback, program, run_again, succeeds, wait},
+    restart,
     server::{DOMAIN, PASSWORD, address, binary, must},
 };
 use serde_json::Value;
 
-const NAME: &str = "image_is_reproducible_and_delivers_mail";
 /// Set in the process that runs in the namespaces: the directory of the test.
 const INSIDE: &str = "SECURANET_IMAGE_TEST";
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/image/build");
@@ -31,7 +31,7 @@ const SIZE_BYTES_MAX: u64 = 100_000_000;
 #[test]
 fn image_is_reproducible_and_delivers_mail() {
     if let Some(directory) = env::var_os(INSIDE) {
-        return use_image(Path::new(&directory)).unwrap();
+        return restart::run_body(|| use_image(Path::new(&directory)).unwrap());
     }
     if let Some(reason) = obstacle(&["apt-get", "dpkg-deb", "objcopy", "curl", "ip"]) {
         eprintln!("skipped: {reason}");
@@ -39,7 +39,7 @@ fn image_is_reproducible_and_delivers_mail() {
     }
     let directory = tempfile::Builder::new().prefix("securanet-image-").tempdir().unwrap();
     check_contents(directory.path()).unwrap();
-    run_again(NAME, INSIDE, directory.path()).unwrap();
+    run_again(INSIDE, directory.path()).unwrap();
 }
 
 /// Builds the image; returns the paths of the archive and of the bill of materials.

@@ -18,10 +18,10 @@ use anyhow::{Context, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
     real_ports::{self, obstacle, program, run_again, wait},
+    restart,
     server::{DOMAIN, PASSWORD, address, binary, must, run},
 };
 
-const NAME: &str = "installed_package_delivers_mail_and_is_upgraded_and_purged";
 /// Set in the process that runs in the namespaces: the directory of the test.
 const INSIDE: &str = "SECURANET_PACKAGE_TEST";
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -29,7 +29,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 #[test]
 fn installed_package_delivers_mail_and_is_upgraded_and_purged() {
     if let Some(directory) = env::var_os(INSIDE) {
-        return use_package(Path::new(&directory)).unwrap();
+        return restart::run_body(|| use_package(Path::new(&directory)).unwrap());
     }
     if let Some(reason) = obstacle(&["debootstrap", "dpkg-shlibdeps", "strip", "curl", "ip"]) {
         eprintln!("skipped: {reason}");
@@ -38,7 +38,7 @@ fn installed_package_delivers_mail_and_is_upgraded_and_purged() {
     // The namespaces with all their mounts and processes are gone before the directory is removed.
     let directory = tempfile::Builder::new().prefix("securanet-package-").tempdir().unwrap();
     prepare(directory.path()).unwrap();
-    run_again(NAME, INSIDE, directory.path()).unwrap();
+    run_again(INSIDE, directory.path()).unwrap();
 }
 
 /// Unpacks the Debian tree and makes two versions of the package in it.

@@ -18,6 +18,8 @@ use std::{
 use securanet_tests::{
     dialogue::Dialogue,
     mock_dns,
+    real_ports::run_again,
+    restart,
     server::{DOMAIN, Options, PASSWORD, Server, address, binary, free_port, must},
 };
 
@@ -72,7 +74,6 @@ fn probes_are_answered_while_a_store_waits_for_its_cluster() {
     assert_eq!(second.port("probes"), port);
 }
 
-const SHARED: &str = "gateways_share_a_read_only_file_and_reach_a_store_by_slow_dns";
 /// Set in the process that runs in namespaces of its own: the folder of the test.
 const INSIDE: &str = "SECURANET_PODS_TEST";
 /// An absolute name: without the dot, search domains would be tried first.
@@ -88,17 +89,10 @@ const READ_ONLY: &str = "mount --bind \"$1\" \"$1\" && mount --bind \"$2\" \"$1/
 #[test]
 fn gateways_share_a_read_only_file_and_reach_a_store_by_slow_dns() {
     if let Some(folder) = env::var_os(INSIDE) {
-        return share_a_file(Path::new(&folder)).unwrap();
+        return restart::run_body(|| share_a_file(Path::new(&folder)).unwrap());
     }
     let folder = tempfile::Builder::new().prefix("securanet-pods-").tempdir().unwrap();
-    let status = Command::new("unshare")
-        .args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
-        .arg(env::current_exe().unwrap())
-        .args(["--exact", SHARED, "--nocapture"])
-        .env(INSIDE, folder.path())
-        .status()
-        .unwrap();
-    assert!(status.success(), "{status} (namespaces need root)");
+    run_again(INSIDE, folder.path()).unwrap();
 }
 
 /// A process with a volume of its own.

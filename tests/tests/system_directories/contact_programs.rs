@@ -56,7 +56,7 @@ fn thunderbird_sets_itself_up_and_completes_a_name_by_carddav_and_ldap() {
     if !is_in_namespace() {
         must(with_programs(&["true"]), "").unwrap();
     }
-    run_in_namespace(std::thread::current().name().unwrap(), || thunderbird().unwrap());
+    run_in_namespace(|| thunderbird().unwrap());
 }
 
 fn thunderbird() -> anyhow::Result<()> {

@@ -98,8 +98,7 @@ fn faults(time: Duration) -> Vec<Kind> {
 
 #[test]
 fn p1_p2_p3_acknowledged_mail_is_neither_lost_nor_duplicated() {
-    let name = "p1_p2_p3_acknowledged_mail_is_neither_lost_nor_duplicated";
-    if can_use_namespace() { run_in_namespace(name, inject_faults) } else { inject_faults() }
+    if can_use_namespace() { run_in_namespace(inject_faults) } else { inject_faults() }
 }
 
 fn inject_faults() {

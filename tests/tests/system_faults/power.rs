@@ -333,7 +333,7 @@ fn rounds() -> u64 {
 /// Half of the rounds use each kind of disk, and each disk is used for all its rounds.
 #[test]
 fn p1_p2_p3_acknowledged_data_survives_power_cuts() {
-    where_possible("p1_p2_p3_acknowledged_data_survives_power_cuts", || {
+    where_possible(|| {
         let seed = seed();
         for (rule, rounds) in [(NameRule::Strict, rounds().div_ceil(2)), (NameRule::Journal, rounds() / 2)] {
             let mut machine = Machine::new(rule, Random::new(seed));
@@ -370,7 +370,7 @@ fn p1_p2_p3_acknowledged_data_survives_power_cuts() {
 /// acknowledged account is lost.
 #[test]
 fn p1_first_start_survives_power_cuts() {
-    where_possible("p1_first_start_survives_power_cuts", || {
+    where_possible(|| {
         let mut random = Random::new(seed());
         for round in 0..rounds() {
             let rule = if round.is_multiple_of(2) { NameRule::Strict } else { NameRule::Journal };

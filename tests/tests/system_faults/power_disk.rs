@@ -36,7 +36,7 @@ fn names(folder: &Path) -> Vec<String> {
 
 #[test]
 fn file_content_is_durable_after_a_sync() {
-    where_possible("file_content_is_durable_after_a_sync", || {
+    where_possible(|| {
         let (disk, lost) = after(NameRule::Strict, |at| {
             for name in ["synced", "unsynced", "longer", "shorter", "data"] {
                 fs::write(at.join(name), "first").unwrap();
@@ -67,7 +67,7 @@ fn file_content_is_durable_after_a_sync() {
 
 #[test]
 fn strict_rule_makes_names_durable_by_syncing_their_directory() {
-    where_possible("strict_rule_makes_names_durable_by_syncing_their_directory", || {
+    where_possible(|| {
         let (disk, _) = after(NameRule::Strict, |at| {
             for name in ["kept", "renamed", "removed", "replaced", "replacing"] {
                 fs::write(at.join(name), name).unwrap();
@@ -97,7 +97,7 @@ fn strict_rule_makes_names_durable_by_syncing_their_directory() {
 
 #[test]
 fn journal_rule_makes_all_earlier_names_durable() {
-    where_possible("journal_rule_makes_all_earlier_names_durable", || {
+    where_possible(|| {
         let (disk, lost) = after(NameRule::Journal, |at| {
             fs::create_dir(at.join("folder")).unwrap();
             fs::write(at.join("earlier"), "unsynced").unwrap();
@@ -125,7 +125,7 @@ fn journal_rule_makes_all_earlier_names_durable() {
 
 #[test]
 fn unsynced_data_is_torn_between_sectors() {
-    where_possible("unsynced_data_is_torn_between_sectors", || {
+    where_possible(|| {
         for tear_bytes in [512, 4096] {
             let mut disk = Disk::new(NameRule::Strict).unwrap();
             let path = disk.path().join("file");
@@ -173,7 +173,7 @@ fn unsynced_data_is_torn_between_sectors() {
 
 #[test]
 fn calls_fail_while_the_power_is_off() {
-    where_possible("calls_fail_while_the_power_is_off", || {
+    where_possible(|| {
         let mut disk = Disk::new(NameRule::Strict).unwrap();
         let path = disk.path().join("file");
         fs::write(&path, "before").unwrap();
@@ -201,7 +201,7 @@ fn calls_fail_while_the_power_is_off() {
 
 #[test]
 fn disk_supports_the_calls_of_rocksdb() {
-    where_possible("disk_supports_the_calls_of_rocksdb", || {
+    where_possible(|| {
         let mut disk = Disk::new(NameRule::Strict).unwrap();
         let at = disk.path().to_owned();
         let run = |program: &str, words: &[&str]| {

@@ -2,8 +2,10 @@
 
 use std::{
     fs,
+    os::unix::process::ExitStatusExt,
     path::Path,
     process::{Command, Stdio},
+    thread,
 };
 
 use securanet_kv::{
@@ -17,16 +19,28 @@ use crate::subject::{Subject, batch, everything, step};
 /// Environment variable with the directory for the process that kills itself.
 const KILLED: &str = "SECURANET_KV_TEST_KILLED";
 
-/// Runs one test of this file again in a separate process, which aborts without cleaning up.
-fn abort_in(test: &str, directory: &Path) {
+/// The signal with which `abort` ends a process.
+const SIGABRT: i32 = 6;
+
+/// Runs the current test again in a separate process; returns whether it reached its `abort`, which cleans nothing up.
+fn aborts_in(directory: &Path) -> bool {
     let status = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test])
+        .args(["--exact", thread::current().name().expect("the thread of a test has its name")])
         .env(KILLED, directory)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()
         .unwrap();
-    assert!(!status.success(), "the process did not abort");
+    status.signal() == Some(SIGABRT)
+}
+
+#[test]
+fn process_that_panics_or_runs_no_test_does_not_count_as_killed() {
+    assert!(std::env::var_os(KILLED).is_none(), "the separate process panics here");
+    let directory = TempDir::new().unwrap();
+    assert!(!aborts_in(directory.path()));
+    let renamed = thread::Builder::new().name("no_such_test".to_owned());
+    assert!(!renamed.spawn(move || aborts_in(directory.path())).unwrap().join().unwrap());
 }
 
 #[test]
@@ -45,7 +59,7 @@ fn killed_process_leaves_complete_batches_in_order() {
         std::process::abort();
     }
     let directory = TempDir::new().unwrap();
-    abort_in("disk::killed_process_leaves_complete_batches_in_order", directory.path());
+    assert!(aborts_in(directory.path()), "the process did not abort");
     let store = RocksStore::open(directory.path(), profile).unwrap();
     let numbers = |table: &str| -> Vec<u32> {
         let rows = store.scan(&KeyRange::prefix(table), Direction::Forward, usize::MAX).unwrap();
@@ -65,7 +79,7 @@ fn killed_process_keeps_buffered_writes() {
         std::process::abort();
     }
     let directory = TempDir::new().unwrap();
-    abort_in("disk::killed_process_keeps_buffered_writes", directory.path());
+    assert!(aborts_in(directory.path()), "the process did not abort");
     let store = RocksStore::open(directory.path(), Profile::log()).unwrap();
     assert_eq!(store.get(b"a").unwrap(), Some(b"1".to_vec()));
 }

@@ -49,7 +49,7 @@ pub(crate) fn in_network(body: fn() -> anyhow::Result<()>) {
         return eprintln!("skipped: this test requires root and Debian's packages");
     }
     unpacked();
-    run_in_namespace(std::thread::current().name().unwrap(), || body().unwrap());
+    run_in_namespace(|| body().unwrap());
 }
 
 /// A server with the accounts ann and bob that uses the test's DNS server.

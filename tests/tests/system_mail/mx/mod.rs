@@ -121,7 +121,7 @@ fn holds(remote: &Remote, subject: &str) -> usize {
 
 #[test]
 fn mail_is_delivered_to_postfix_exim_and_opensmtpd_by_mx_records() {
-    run_in_namespace("mail_is_delivered_to_postfix_exim_and_opensmtpd_by_mx_records", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[EXAMPLE]);
         let remotes = [
             ("postfix.example", Remote::start(Kind::Postfix, POSTFIX, "postfix.example", None)),
@@ -158,7 +158,7 @@ fn mail_is_delivered_to_postfix_exim_and_opensmtpd_by_mx_records() {
 
 #[test]
 fn unreachable_hosts_are_skipped_without_a_retry() {
-    run_in_namespace("unreachable_hosts_are_skipped_without_a_retry", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[EXAMPLE]);
         add_address(REFUSING);
         let exim = Remote::start(Kind::Exim, EXIM, "second.example", None);
@@ -170,7 +170,7 @@ fn unreachable_hosts_are_skipped_without_a_retry() {
 
 #[test]
 fn undeliverable_mail_bounces_at_once() {
-    run_in_namespace("undeliverable_mail_bounces_at_once", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[EXAMPLE]);
         let server =
             Server::start_with(config("[delivery.routing]\nself_names = [\"mail.test.example\"]\n"), &["ann"]).unwrap();
@@ -184,7 +184,7 @@ fn undeliverable_mail_bounces_at_once() {
 
 #[test]
 fn failing_destination_is_tried_five_times_and_bounces_once() {
-    run_in_namespace("failing_destination_is_tried_five_times_and_bounces_once", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[EXAMPLE, BROKEN]);
         add_address(REFUSING);
         add_address(SILENT);
@@ -231,7 +231,7 @@ fn failing_destination_is_tried_five_times_and_bounces_once() {
 
 #[test]
 fn failed_resolver_uses_up_no_retry() {
-    run_in_namespace("failed_resolver_uses_up_no_retry", || {
+    run_in_namespace(|| {
         let dns = Dns::start(&[EXAMPLE]);
         let exim = Remote::start(Kind::Exim, EXIM, "exim.example", None);
         let server = Server::start_with(config(""), &["ann"]).unwrap();
@@ -249,7 +249,7 @@ fn failed_resolver_uses_up_no_retry() {
 
 #[test]
 fn opportunistic_tls_falls_back_to_plaintext() {
-    run_in_namespace("opportunistic_tls_falls_back_to_plaintext", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[EXAMPLE]);
         let server = Server::start_with(config(""), &["ann"]).unwrap();
         let (certificate, key) = (server.certificate(), server.folder().join("key.pem"));
@@ -282,7 +282,7 @@ fn key_hash(certificate: &Path) -> String {
 
 #[test]
 fn rfc_7672_dane_is_enforced() {
-    run_in_namespace("rfc_7672_dane_is_enforced", || {
+    run_in_namespace(|| {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("certificate.pem"), folder.path().join("key.pem"));
         securanet_tests::server::make_certificate(folder.path()).unwrap();

@@ -46,7 +46,7 @@ fn trace(server: &Server, subject: &str) -> String {
 
 #[test]
 fn mta_sts_policy_is_enforced_while_its_host_is_unreachable() {
-    run_in_namespace("sts::mta_sts_policy_is_enforced_while_its_host_is_unreachable", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[ZONE]);
         let authority = Authority::new();
         let hosts = authority.issue(&["mta-sts.good.sts", "mta-sts.wrong.sts", "mta-sts.other.sts"]);
@@ -94,7 +94,7 @@ fn mta_sts_policy_is_enforced_while_its_host_is_unreachable() {
 
 #[test]
 fn mta_sts_in_testing_mode_or_without_policy_delivers_mail() {
-    run_in_namespace("sts::mta_sts_in_testing_mode_or_without_policy_delivers_mail", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[ZONE]);
         add_address(REFUSING);
         let authority = Authority::new();

@@ -46,7 +46,7 @@ fn reported(json: &Value) -> (&str, &Value, &Value) {
 
 #[test]
 fn rfc_8460_tls_reports_are_sent_to_domains_that_request_them() {
-    run_in_namespace("tls_report::rfc_8460_tls_reports_are_sent_to_domains_that_request_them", || {
+    run_in_namespace(|| {
         let _dns = Dns::start(&[ZONE]);
         let authority = Authority::new();
         let hosts = authority.issue(&["mta-sts.good.rpt", "mta-sts.wrong.rpt", "web.wrong.rpt"]);
@@ -112,7 +112,7 @@ fn rfc_8460_tls_reports_are_sent_to_domains_that_request_them() {
 
 #[test]
 fn rfc_8460_3_report_is_mailed_despite_failing_dane() {
-    run_in_namespace("tls_report::rfc_8460_3_report_is_mailed_despite_failing_dane", || {
+    run_in_namespace(|| {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("certificate.pem"), folder.path().join("key.pem"));
         securanet_tests::server::make_certificate(folder.path()).unwrap();

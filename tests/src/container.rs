@@ -102,6 +102,7 @@ impl Containers {
         if containers.podman_works()? {
             must(containers.podman(&["load", "--input", &containers.image.archive.display().to_string()]), "")?;
         } else {
+            crate::skip::report("podman does not work here; the image runs in a chroot");
             containers.podman = None;
             containers.mount()?;
         }

@@ -26,6 +26,7 @@ pub mod release;
 pub mod restart;
 pub mod sent_messages;
 pub mod server;
+pub mod skip;
 pub mod sources;
 pub mod test_network;
 pub mod wall_clock;

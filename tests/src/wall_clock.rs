@@ -27,8 +27,9 @@ impl WallClock {
     /// A clock that differs from the machine's by this many seconds.
     ///
     /// # Errors
-    /// Of the disk.
+    /// Of the disk, or when libfaketime is missing: the dynamic linker would only warn, and the clock would be right.
     pub fn new(offset_seconds: i64) -> anyhow::Result<Self> {
+        anyhow::ensure!(Self::is_possible(), "libfaketime is not installed");
         let clock = Self { folder: tempfile::Builder::new().prefix("securanet-clock-").tempdir()? };
         clock.set(offset_seconds)?;
         Ok(clock)

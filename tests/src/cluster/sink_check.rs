@@ -34,7 +34,7 @@ pub(super) fn check(workload: &Workload<'_>, patience: Duration) -> anyhow::Resu
         workload.sites.clocks.advance(AHEAD)?;
         await_delivery(workload, store, patience, |_| false)?;
     } else if in_doubt > 0 {
-        println!("SKIPPED: delivery of {in_doubt} uncertain messages: requires libfaketime");
+        println!("{in_doubt} uncertain messages stay in the queue: the plan of this cluster has no clocks");
     }
     let mut taken = BTreeMap::<String, Vec<ReceivedMessage>>::new();
     for message in workload.sink.received() {

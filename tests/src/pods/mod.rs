@@ -39,7 +39,7 @@ use self::{
 };
 use crate::{
     real_ports::{obstacle, run_again},
-    restart,
+    restart, skip,
 };
 
 /// Interval of all control loops.
@@ -56,7 +56,7 @@ const INSIDE: &str = "SECURANET_POD_RUNNER";
 pub fn run(engine: Engine, test: impl FnOnce(&Arc<Runner>) -> anyhow::Result<()>) {
     let Some(folder) = env::var_os(INSIDE) else {
         if let Some(reason) = obstacle(&["ip", "nsenter", "openssl", "curl"]) {
-            return eprintln!("skipped: {reason}");
+            return skip::report(&reason);
         }
         // The namespaces have no network for the installation.
         manifests::tools();

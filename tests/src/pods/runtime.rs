@@ -78,6 +78,7 @@ impl Runtime {
             "--version",
         ]);
         if engine == Engine::Podman && !succeeds(trial) {
+            crate::skip::report("podman does not work here; the pods run as processes in a chroot");
             runtime.engine = Engine::Processes;
         }
         Ok(runtime)

@@ -197,12 +197,10 @@ impl Drop for Disk {
 }
 
 /// Runs a test's body in namespaces of its own, so that its mounts end with it. Where disks cannot be mounted, the test
-/// is skipped and the reason is printed.
+/// is skipped.
 pub fn where_possible(body: impl FnOnce()) {
     match Disk::why_not() {
         None => crate::test_network::run_in_namespace(body),
-        Some(why) => {
-            println!("SKIPPED: {why}; here only raft/tests/crash.rs tests power cuts, with emulated storage")
-        }
+        Some(why) => crate::skip::report(&why),
     }
 }

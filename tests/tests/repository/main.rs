@@ -8,4 +8,5 @@ mod fuzz_targets;
 mod licences;
 mod manual;
 mod restarts;
+mod skips;
 mod wording;

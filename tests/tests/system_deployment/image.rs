@@ -20,6 +20,7 @@ use securanet_tests::{
     real_ports::{message, obstacle, open_loopback, program, run_again, succeeds, wait},
     restart,
     server::{DOMAIN, PASSWORD, address, binary, must},
+    skip,
 };
 use serde_json::Value;
 
@@ -34,8 +35,7 @@ fn image_is_reproducible_and_delivers_mail() {
         return restart::run_body(|| use_image(Path::new(&directory)).unwrap());
     }
     if let Some(reason) = obstacle(&["apt-get", "dpkg-deb", "objcopy", "curl", "ip"]) {
-        eprintln!("skipped: {reason}");
-        return;
+        return skip::report(&reason);
     }
     let directory = tempfile::Builder::new().prefix("securanet-image-").tempdir().unwrap();
     check_contents(directory.path()).unwrap();

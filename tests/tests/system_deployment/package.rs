@@ -20,6 +20,7 @@ use securanet_tests::{
     real_ports::{self, obstacle, program, run_again, wait},
     restart,
     server::{DOMAIN, PASSWORD, address, binary, must, run},
+    skip,
 };
 
 /// Set in the process that runs in the namespaces: the directory of the test.
@@ -32,8 +33,7 @@ fn installed_package_delivers_mail_and_is_upgraded_and_purged() {
         return restart::run_body(|| use_package(Path::new(&directory)).unwrap());
     }
     if let Some(reason) = obstacle(&["debootstrap", "dpkg-shlibdeps", "strip", "curl", "ip"]) {
-        eprintln!("skipped: {reason}");
-        return;
+        return skip::report(&reason);
     }
     // The namespaces with all their mounts and processes are gone before the directory is removed.
     let directory = tempfile::Builder::new().prefix("securanet-package-").tempdir().unwrap();

@@ -26,6 +26,7 @@ use securanet_tests::{
     dialogue::Dialogue,
     power::Disk,
     server::address,
+    skip,
     test_network::{can_use_namespace, is_in_namespace, run_in_namespace},
     wall_clock::WallClock,
 };
@@ -89,7 +90,7 @@ fn faults(time: Duration) -> Vec<Kind> {
                 time < LONG || asked_for().is_some(),
                 "a long run uses all faults, and {kind:?} requires {wants}; or name the faults in SECURANET_NEMESIS_FAULTS"
             );
-            println!("SKIPPED: {kind:?}: requires {wants}");
+            skip::report(&format!("the fault {kind:?} requires {wants}"));
             faults.retain(|other| *other != kind);
         }
     }
@@ -106,6 +107,9 @@ fn inject_faults() {
     println!("SECURANET_NEMESIS_SEED={seed}");
     let time = Duration::from_secs(number("SECURANET_NEMESIS_SECONDS").unwrap_or(45));
     let faults = faults(time);
+    if !WallClock::is_possible() {
+        skip::report("the delivery of uncertain messages requires libfaketime");
+    }
     // At least as many as there may be gateways: each gateway adds aliases to an account of its own.
     let accounts = ["ann", "bob", "cid", "dan", "eve", "fay"].map(str::to_owned);
     let sink = sink();

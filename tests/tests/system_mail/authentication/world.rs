@@ -6,6 +6,7 @@ use anyhow::Context;
 use securanet_tests::{
     dialogue::{Dialogue, demand},
     server::{DOMAIN, Options, Server, must},
+    skip,
     test_network::{DNS, Dns, Signed, Zone, add_address, can_use_namespace, run_in_namespace, unpack},
 };
 use tempfile::TempDir;
@@ -46,7 +47,7 @@ pub(crate) fn tool(words: &[&str], input: &str) -> anyhow::Result<String> {
 /// Runs the current test in its own network.
 pub(crate) fn in_network(body: fn() -> anyhow::Result<()>) {
     if !can_use_namespace() || !std::path::Path::new("/etc/debian_version").exists() {
-        return eprintln!("skipped: this test requires root and Debian's packages");
+        return skip::report("requires root and Debian's packages");
     }
     unpacked();
     run_in_namespace(|| body().unwrap());

@@ -4,6 +4,7 @@
 
 mod image;
 mod kubernetes;
+mod old_releases;
 mod package;
 mod pods;
 mod upgrade;

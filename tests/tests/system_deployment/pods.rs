@@ -1,10 +1,9 @@
-//! The server as an orchestrator runs it: probes during the start, names from the environment, read-only mounts, slow DNS.
+//! The server as an orchestrator runs it: names from the environment, read-only mounts, slow DNS.
 
 use std::{
     collections::BTreeMap,
     env, fs,
-    io::{Read, Write},
-    net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
@@ -12,67 +11,17 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     thread::{self, sleep},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use securanet_tests::{
     dialogue::Dialogue,
     mock_dns,
+    probes::{get, wait_until},
     real_ports::run_again,
     restart,
-    server::{DOMAIN, Options, PASSWORD, Server, address, binary, free_port, must},
+    server::{DOMAIN, PASSWORD, address, binary, free_port, must},
 };
-
-/// Longer than any step takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
-
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "timeout: {what}");
-        sleep(Duration::from_millis(20));
-    }
-}
-
-/// Status and body of a response; none if nothing listens.
-fn get(port: u16, path: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: 10.1.2.3\r\nConnection: close\r\n\r\n").ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.trim_end().to_owned()))
-}
-
-#[test]
-fn probes_are_answered_while_a_store_waits_for_its_cluster() {
-    let mut first = Server::create_cluster("a", &[]).unwrap();
-    let port = free_port();
-    let config = format!("[probes]\naddress = \"127.0.0.1:{port}\"\n");
-    let mut second = Server::member("b", Options { config, ..Options::default() }).unwrap();
-    let token = first.cli(&["node", "token"], "").unwrap();
-    second.cli(&["join", "--token", token.trim()], "").unwrap();
-    // Without the first store, the second one cannot finish its start.
-    first.kill();
-    let start = Instant::now();
-    second.begin().unwrap();
-    wait_until("the probes are open", || get(port, "/livez").is_some());
-    println!("open after {:?}", start.elapsed());
-    let waits = (503, "starting: waiting for the directory group (group 0)".to_owned());
-    wait_until("the start waits for the other store", || get(port, "/startedz").as_ref() == Some(&waits));
-    assert_eq!(get(port, "/readyz"), Some(waits));
-    assert_eq!(get(port, "/livez"), Some((200, "alive".to_owned())));
-    assert!(get(port, "/metrics").unwrap().1.contains("securanet_"));
-    assert_eq!(get(port, "/v1/status").unwrap().0, 404, "the admin API stays on its own address");
-    second.terminate().unwrap();
-    assert!(second.log().contains("stopped before the start was complete"), "{}", second.log());
-
-    second.begin().unwrap();
-    first.restart().unwrap();
-    wait_until("the second store is ready", || get(port, "/readyz") == Some((200, "ready".to_owned())));
-    assert_eq!(get(port, "/startedz"), Some((200, "started".to_owned())));
-    assert_eq!(second.port("probes"), port);
-}
 
 /// Set in the process that runs in namespaces of its own: the folder of the test.
 const INSIDE: &str = "SECURANET_PODS_TEST";

@@ -1,10 +1,15 @@
 //! What happens to mail because of its authentication results.
 
 use anyhow::ensure;
-use securanet_tests::{dialogue::Dialogue, real_ports::wait, server::address};
+use securanet_tests::{
+    dialogue::Dialogue,
+    messages::{id_of, message},
+    real_ports::wait,
+    server::address,
+};
 
 use super::{
-    mailboxes::{LOCAL, await_output, copy, expect, id_of, message, outcome, policy, send, text},
+    mailboxes::{LOCAL, await_output, copy, expect, outcome, policy, send, text},
     world::{OTHER, PERMITTED, RSA, World, in_network},
 };
 

@@ -2,13 +2,13 @@
 
 use anyhow::ensure;
 use securanet_tests::{
+    messages::with_attachment,
     mock_smtp::{Behaviour, MockSmtpServer},
     real_ports::wait,
     server::address,
 };
 
 use super::{
-    filters::with_attachment,
     mailboxes::{PATIENCE, expect, outcome, policy, send, text},
     world::{PERMITTED, RSA, World, in_network},
 };

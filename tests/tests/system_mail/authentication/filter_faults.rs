@@ -9,12 +9,17 @@ use std::{
 
 use anyhow::ensure;
 use securanet_tests::{
-    dialogue::Dialogue, filters::Filter, real_ports::wait, sent_messages::SentMessages, server::Server,
+    dialogue::Dialogue,
+    filters::Filter,
+    messages::{id_of, transaction},
+    real_ports::wait,
+    sent_messages::SentMessages,
+    server::Server,
 };
 
 use super::{
     filters::{CLAMD, OPENDKIM, ORDINARY, RSPAMD, await_filters},
-    mailboxes::{LOCAL, await_output, copy, expect, find, id_of, send, text, transaction},
+    mailboxes::{LOCAL, await_output, copy, expect, find, send, text},
     world::{PERMITTED, World, in_network},
 };
 

@@ -7,12 +7,13 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use securanet_tests::{
     dialogue::Dialogue,
     filters::{Filter, MALWARE, gtube},
+    messages::{id_of, message, transaction, with_attachment},
     real_ports::wait,
     server::{DOMAIN, Server, address},
 };
 
 use super::{
-    mailboxes::{LOCAL, await_output, copy, expect, find, id_of, message, outcome, policy, send, text, transaction},
+    mailboxes::{LOCAL, await_output, copy, expect, find, outcome, policy, send, text},
     world::{OTHER, PERMITTED, RSA, World, in_network, results_in, verdicts},
 };
 
@@ -24,15 +25,6 @@ const RSPAMD_MILTER: &str = "[[filter]]\nname = 'proxy'\nkind = 'milter'\naddres
 
 /// rspamd learns only from a message with enough words.
 pub(crate) const ORDINARY: &str = "Please review the attached minutes before Thursday because the project committee wants every open question answered";
-
-pub(crate) fn with_attachment(kind: &str, name: &str, content: &[u8]) -> String {
-    let encoded: String = content.chunks(57).map(|line| STANDARD.encode(line) + "\r\n").collect();
-    let part = format!("Content-Type: {kind}; name=\"{name}\"\r\nContent-Transfer-Encoding: base64\r\n\r\n{encoded}");
-    message(
-        "s@strict.example",
-        &format!("MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n{part}--b--"),
-    )
-}
 
 /// An archive with one file whose content is a Python expression.
 fn zip(content: &str) -> Vec<u8> {

@@ -1,14 +1,11 @@
 //! Sends mail and finds out where it went.
 
-use std::{
-    net::Ipv4Addr,
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::{net::Ipv4Addr, time::Duration};
 
 use anyhow::{Context, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
+    messages::{id_of, message, transaction},
     real_ports::wait,
     server::{Server, address},
 };
@@ -16,23 +13,9 @@ use securanet_tests::{
 pub(crate) const LOCAL: Ipv4Addr = Ipv4Addr::LOCALHOST;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A message with a new Message-ID; `rest`: further fields, the empty line, and the body.
-pub(crate) fn message(from: &str, rest: &str) -> String {
-    static NUMBER: AtomicU32 = AtomicU32::new(0);
-    let (number, to, date) = (NUMBER.fetch_add(1, Ordering::Relaxed), address("ann"), jiff::Timestamp::now());
-    let date = date.strftime("%a, %d %b %Y %H:%M:%S +0000");
-    format!(
-        "From: {from}\r\nTo: {to}\r\nSubject: Minutes\r\nDate: {date}\r\nMessage-ID: <{number}@strict.example>\r\n{rest}\r\n"
-    )
-}
-
 /// A message of strict.example with this text.
 pub(crate) fn text(body: &str) -> String {
     message("s@strict.example", &format!("MIME-Version: 1.0\r\nContent-Type: text/plain\r\n\r\n{body}"))
-}
-
-pub(crate) fn id_of(message: &str) -> &str {
-    message.lines().find_map(|line| line.strip_prefix("Message-ID: ")).unwrap_or_default()
 }
 
 /// Sends a message of s@strict.example by SMTP; returns the last reply, or the first refusal.
@@ -41,17 +24,6 @@ pub(crate) fn send(server: &Server, client: Ipv4Addr, to: &[&str], message: &str
     smtp.reply()?;
     smtp.expect("EHLO strict.example", "250")?;
     transaction(&mut smtp, "s@strict.example", to, message)
-}
-
-pub(crate) fn transaction(smtp: &mut Dialogue, from: &str, to: &[&str], message: &str) -> anyhow::Result<String> {
-    let to = to.iter().map(|to| format!("RCPT TO:<{}>", if to.contains('@') { (*to).to_owned() } else { address(to) }));
-    for command in [format!("MAIL FROM:<{from}>")].into_iter().chain(to).chain(["DATA".to_owned()]) {
-        let reply = smtp.say(&command)?;
-        if !reply.starts_with(['2', '3']) {
-            return Ok(reply);
-        }
-    }
-    smtp.send_data(message.as_bytes())
 }
 
 /// The mailbox of an account that has the message, and its copy.

@@ -11,13 +11,14 @@ use anyhow::{Context, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
     filters::{Milters, gtube},
+    messages::{id_of, message, transaction, with_attachment},
     server::{DOMAIN, Options, Server, address},
     test_network::{add_address, can_use_namespace, unpack},
 };
 
 use super::{
-    filters::{await_filters, with_attachment},
-    mailboxes::{LOCAL, PATIENCE, await_output, copy, expect, find, id_of, message, send, text, transaction},
+    filters::await_filters,
+    mailboxes::{LOCAL, PATIENCE, await_output, copy, expect, find, send, text},
     world::{OTHER, PERMITTED, RSA, World, in_network},
 };
 

@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use securanet_tests::{
+    messages::message,
     mock_smtp::{Behaviour, MockSmtpServer},
     server::{Options, Server, address},
     test_network::{DNS, add_address},
@@ -9,7 +10,7 @@ use securanet_tests::{
 };
 
 use super::{
-    mailboxes::{LOCAL, PATIENCE, await_output, message, send},
+    mailboxes::{LOCAL, PATIENCE, await_output, send},
     world::{OTHER, PERMITTED, in_network, serve},
 };
 

@@ -6,14 +6,15 @@ use anyhow::{Context, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
     filters::{Filter, MALWARE, gtube},
+    messages::{id_of, message, transaction, with_attachment},
     mock_smtp::{Behaviour, MockSmtpServer, Stage},
     real_ports::wait,
     server::{Server, address},
 };
 
 use super::{
-    filters::{CLAMD, ORDINARY, RSPAMD, await_filters, with_attachment, zip_of},
-    mailboxes::{PATIENCE, await_output, copy, expect, find, id_of, message, outcome, policy, send, text, transaction},
+    filters::{CLAMD, ORDINARY, RSPAMD, await_filters, zip_of},
+    mailboxes::{PATIENCE, await_output, copy, expect, find, outcome, policy, send, text},
     world::{OTHER, PERMITTED, World, in_network},
 };
 

@@ -1,25 +1,17 @@
 """Independent tools for the tests of mail authentication. The first argument is the folder of `unpack authentication`.
 
-suite                                   prints the RFC 7208 test suite as JSON
 sign KEY DOMAIN SELECTOR ALGORITHM FORM [l]   signs the message on standard input with dkimpy
 seal KEY DOMAIN                         adds an ARC set with the selector `rsa`
 verify RECORDS, verify-arc RECORDS      prints the result for DKIM or ARC; RECORDS are lines of a zone file
 """
 
-import gzip
-import json
 import re
 import sys
 
 root, command, *words = sys.argv[1:]
 sys.path.insert(0, f"{root}/usr/lib/python3/dist-packages")
 sys.path.append(f"{root}/../filters/usr/lib/python3/dist-packages")
-if command == "suite":
-    import yaml
-
-    with gzip.open(f"{root}/usr/share/doc/python3-spf/rfc7208-tests.yml.gz") as file:
-        json.dump(list(yaml.safe_load_all(file)), sys.stdout)
-elif command == "seal":
+if command == "seal":
     import dkim
 
     message, domain = sys.stdin.buffer.read(), words[1].encode()

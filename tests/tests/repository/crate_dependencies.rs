@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cargo_metadata::{DependencyKind, MetadataCommand};
+use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
+
+/// The store of unit tests: other crates may have it only as a dev-dependency.
+const TEST_STORE: &str = "securanet-test-store";
 
 /// The crates of ours that each crate may depend on. Everything else is forbidden.
 const ALLOWED: &[(&str, &[&str])] = &[
@@ -26,16 +29,27 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-web", &["securanet-gateway"]),
     ("securanet-dav", &["securanet-gateway", "securanet-web"]),
     ("securanet-tests", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob", "securanet-raft"]),
+    (
+        TEST_STORE,
+        &[
+            "securanet-gateway",
+            "securanet-model",
+            "securanet-engine",
+            "securanet-kv",
+            "securanet-blob",
+            "securanet-text",
+        ],
+    ),
 ];
 
-/// External crates that only one of our crates may use.
-const ONLY_IN: &[(&str, &str)] = &[
-    ("openraft", "securanet-raft"),
-    ("rocksdb", "securanet-kv"),
-    ("hickory-resolver", "securanet-dns"),
-    ("mail-auth", "securanet-inspection"),
-    ("calcard", "securanet-gateway"),
-    ("quick-xml", "securanet-dav"),
+/// External crates that only some of our crates may use.
+const ONLY_IN: &[(&str, &[&str])] = &[
+    ("openraft", &["securanet-raft"]),
+    ("rocksdb", &["securanet-kv"]),
+    ("hickory-resolver", &["securanet-dns"]),
+    ("mail-auth", &["securanet-inspection"]),
+    ("calcard", &["securanet-gateway"]),
+    ("quick-xml", &["securanet-dav", "securanet-web"]),
 ];
 
 /// Crates of pure values and functions: no runtime, no sockets, no randomness, no clock.
@@ -45,16 +59,19 @@ const IMPURE_CRATES: &[&str] =
 
 type Dependencies = BTreeMap<String, BTreeSet<String>>;
 
-/// Direct dependencies of each of our crates, without those for tests.
-fn direct_dependencies() -> Dependencies {
+fn metadata() -> Metadata {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");
     let metadata = MetadataCommand::new().manifest_path(manifest).no_deps().exec();
-    let metadata = metadata.unwrap_or_else(|error| panic!("cargo metadata: {error}"));
+    metadata.unwrap_or_else(|error| panic!("cargo metadata: {error}"))
+}
+
+/// Direct dependencies of each of our crates, without those for tests.
+fn direct_dependencies() -> Dependencies {
     let named = |package: &cargo_metadata::Package| {
         let normal = package.dependencies.iter().filter(|d| d.kind != DependencyKind::Development);
         normal.map(|dependency| dependency.name.clone()).collect()
     };
-    metadata.packages.iter().map(|package| (package.name.to_string(), named(package))).collect()
+    metadata().packages.iter().map(|package| (package.name.to_string(), named(package))).collect()
 }
 
 fn violations(found: &Dependencies) -> Vec<String> {
@@ -68,9 +85,14 @@ fn violations(found: &Dependencies) -> Vec<String> {
         let forbidden = dependencies.iter().filter(|d| ours.contains(d) && !allowed.contains(&d.as_str()));
         violations.extend(forbidden.map(|dependency| format!("{name} must not depend on {dependency}")));
     }
-    for (outside, crate_name) in ONLY_IN {
-        let wrong = found.iter().filter(|(name, dependencies)| name != crate_name && dependencies.contains(*outside));
-        violations.extend(wrong.map(|(name, _)| format!("only {crate_name} may depend on {outside}, not {name}")));
+    for (name, dependencies) in found {
+        let wrong = ONLY_IN
+            .iter()
+            .filter(|(outside, users)| dependencies.contains(*outside) && !users.contains(&name.as_str()));
+        violations.extend(wrong.map(|(outside, users)| format!("only {users:?} may depend on {outside}, not {name}")));
+        if dependencies.contains(TEST_STORE) {
+            violations.push(format!("{name} may have {TEST_STORE} only as a dev-dependency"));
+        }
     }
     for crate_name in PURE {
         let impure = IMPURE_CRATES.iter().filter(|outside| found[*crate_name].contains(**outside));
@@ -92,6 +114,22 @@ fn forbidden_dependency_is_detected() {
     found.get_mut("securanet-imap").expect("imap").insert("securanet-kv".to_owned());
     found.get_mut("securanet-engine").expect("engine").insert("tokio".to_owned());
     assert_eq!(violations(&found).len(), 2);
+    found.get_mut("securanet").expect("node").insert(TEST_STORE.to_owned());
+    found.get_mut("securanet-smtp").expect("smtp").insert("quick-xml".to_owned());
+    assert_eq!(violations(&found).len(), 4);
+}
+
+/// Otherwise each change in a gateway crate compiles all end-to-end tests again.
+#[test]
+fn end_to_end_tests_depend_on_no_gateway_crate() {
+    let metadata = metadata();
+    let gateways = metadata.workspace_root.join("gateway");
+    assert!(gateways.is_dir(), "{gateways} is missing");
+    let tests = metadata.packages.iter().find(|package| package.name.as_str() == "securanet-tests").expect("tests");
+    for dependency in &tests.dependencies {
+        let is_gateway = dependency.path.as_ref().is_some_and(|path| path.starts_with(&gateways));
+        assert!(!is_gateway && dependency.name != TEST_STORE, "securanet-tests depends on {}", dependency.name);
+    }
 }
 
 /// The engine must give the same result on every replica, so it must not iterate hash maps or read clocks.

@@ -11,6 +11,5 @@ mod mailboxes;
 mod milters;
 mod quarantine;
 mod reports;
-mod spf_suite;
 mod verdicts;
 mod world;

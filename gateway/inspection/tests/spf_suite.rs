@@ -1,6 +1,8 @@
-//! The test suite for RFC 7208 of the SPF project, from Debian's pyspf.
+//! The test suite for RFC 7208 of the SPF project, from Debian's pyspf, which `tests/rivals/unpack` fetches.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
 
-use anyhow::{Context, ensure};
+use std::process::Command;
+
 use futures::FutureExt;
 use securanet_dns::{Kind, Value as Record};
 use securanet_inspection::{
@@ -9,7 +11,24 @@ use securanet_inspection::{
 };
 use serde_json::Value;
 
-use super::world::tool;
+/// Prints the suite as JSON; its argument is the folder of the unpacked packages.
+const CONVERT: &str = "
+import gzip, json, sys
+sys.path.insert(0, sys.argv[1] + '/usr/lib/python3/dist-packages')
+import yaml
+json.dump(list(yaml.safe_load_all(gzip.open(sys.argv[1] + '/usr/share/doc/python3-spf/rfc7208-tests.yml.gz'))), sys.stdout)
+";
+
+fn output_of(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output().expect(program);
+    assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn scenarios() -> Vec<Value> {
+    let folder = output_of(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/rivals/unpack"), &["spf"]);
+    serde_json::from_str(&output_of("/usr/bin/python3", &["-c", CONVERT, folder.trim()])).unwrap()
+}
 
 /// The zone data of one scenario.
 struct Zones<'a>(&'a Value);
@@ -74,15 +93,14 @@ async fn deviation(zones: &Zones<'_>, case: &Value) -> Option<String> {
 }
 
 #[test]
-fn rfc_7208_all_cases_of_the_suite_pass() -> anyhow::Result<()> {
-    let (scenarios, mut cases): (Vec<Value>, _) = (serde_json::from_str(&tool(&["suite"], "")?)?, Vec::new());
-    for scenario in &scenarios {
-        for (name, case) in scenario["tests"].as_object().context("tests")? {
-            let deviation = deviation(&Zones(&scenario["zonedata"]), case).now_or_never().context("no lookup waits")?;
+fn rfc_7208_all_cases_of_the_suite_pass() {
+    let mut cases = Vec::new();
+    for scenario in &scenarios() {
+        for (name, case) in scenario["tests"].as_object().expect("tests") {
+            let deviation = deviation(&Zones(&scenario["zonedata"]), case).now_or_never().expect("no lookup waits");
             cases.push(deviation.map(|deviation| format!("{name}: {deviation}")));
         }
     }
     let failed: Vec<_> = cases.iter().flatten().cloned().collect();
-    ensure!(cases.len() == 203 && failed.is_empty(), "{} cases; failed:\n{}", cases.len(), failed.join("\n"));
-    Ok(())
+    assert!(cases.len() == 203 && failed.is_empty(), "{} cases; failed:\n{}", cases.len(), failed.join("\n"));
 }

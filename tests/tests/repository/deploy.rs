@@ -5,6 +5,8 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context, ensure};
 
+use crate::manual::{metrics::of_packages, sources::Sources};
+
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PREFIX: &str = "securanet_";
 
@@ -23,25 +25,20 @@ fn read(path: &str) -> anyhow::Result<String> {
 
 #[test]
 fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
-    let outbound = &["gateway/delivery/src/metric.rs"][..];
-    let cluster = &["raft/src/metric.rs", "node/src/report.rs", "node/src/run.rs", "node/src/survey.rs"][..];
-    let nodes = &[
-        "raft/src/metric.rs",
-        "gateway/core/src/metric.rs",
-        "gateway/ldap/src/metric.rs",
-        "gateway/inspection/src/metric.rs",
-    ][..];
-    for (file, sources) in [
+    let sources = Sources::read()?;
+    let outbound = &of_packages(&sources, &["gateway/delivery"]);
+    let cluster = &of_packages(&sources, &["raft", "node"]);
+    let nodes = &of_packages(&sources, &["raft", "gateway/core", "gateway/ldap", "gateway/inspection"]);
+    for (file, recorded) in [
         ("prometheus/outbound.rules.yaml", outbound),
         ("grafana/outbound.json", outbound),
         ("prometheus/cluster.rules.yaml", cluster),
         ("grafana/cluster.json", cluster),
         ("prometheus/nodes.rules.yaml", nodes),
     ] {
-        let sources = sources.iter().map(|path| read(path)).collect::<anyhow::Result<String>>()?;
-        let (recorded, used) = (metrics(&sources), metrics(&read(&format!("deploy/{file}"))?));
+        let used = metrics(&read(&format!("deploy/{file}"))?);
         ensure!(used.len() >= 4, "{file} uses only {used:?}");
-        let unknown: Vec<_> = used.difference(&recorded).collect();
+        let unknown: Vec<_> = used.difference(recorded).collect();
         ensure!(unknown.is_empty(), "{file}: no such metrics: {unknown:?}");
     }
     Ok(())

@@ -27,8 +27,8 @@ const ROOMS: &[(&str, &str)] = &[
 ];
 
 fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
-    for path in entries.flatten().map(|entry| entry.path()) {
+    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    for path in entries.map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             sources(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
@@ -40,7 +40,7 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 fn text(folders: &[PathBuf]) -> String {
     let mut files = Vec::new();
     folders.iter().for_each(|folder| sources(folder, &mut files));
-    files.iter().filter_map(|file| fs::read_to_string(file).ok()).collect()
+    files.iter().map(|file| fs::read_to_string(file).unwrap()).collect()
 }
 
 /// The names that begin with `fuzz_` and follow `before`.
@@ -57,7 +57,7 @@ fn every_fuzz_function_has_a_target_and_a_seeded_test() {
     for (name, folder) in ROOMS {
         let room = Path::new(ROOT).join(folder);
         let face = fs::read_to_string(room.join("src/fuzz.rs")).unwrap();
-        let all = text(&[room.join("src"), room.join("tests")]);
+        let all = text(std::slice::from_ref(&room));
         for function in names(&face, "\npub fn ") {
             functions += 1;
             let path = format!("{name}::fuzz::{function}");

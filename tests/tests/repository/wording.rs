@@ -1,6 +1,6 @@
 //! Rejects expressions that readers who are new to the code do not understand: in comments, strings, docs and names of tests.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 /// Expressions that are not to be used, in any letter case.
 const REJECTED: &[&str] = &[
@@ -51,7 +51,11 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 
 /// This file, which has to quote them.
 const MYSELF: &str = "tests/tests/repository/wording.rs";
-const CHECKED: &[&str] = &["*.rs", "*.md", "*.toml", "*.sh", "*.yaml", "*.proto", "*Makefile", ".ci"];
+/// The endings of the files that are checked, in addition to all files in `.ci`.
+const CHECKED: &[&str] = &[".rs", ".md", ".toml", ".sh", ".yaml", ".proto", "Makefile"];
+/// Folders with build results, and those of the fuzzer's input. Hidden folders are left out too, except [`OUR_HIDDEN`].
+const GENERATED: &[&str] = &["target", "tests/fuzz/target", "tests/fuzz/corpus", "tests/fuzz/artifacts"];
+const OUR_HIDDEN: &[&str] = &[".ci", ".config", ".cargo"];
 
 /// Ends a sentence or a string: no expression goes beyond it.
 const END: &str = "";
@@ -186,21 +190,39 @@ fn rejected(file: &str, text: &str) -> Vec<(usize, &'static str)> {
     found
 }
 
+/// The files to check, relative to the root. A copy of the sources may have no `.git`, so the folders are read.
+fn checked_files(root: &Path) -> Vec<String> {
+    let mut files = Vec::new();
+    let mut folders = vec![root.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).expect("a folder of the repository") {
+            let entry = entry.expect("an entry of a folder");
+            let path = entry.path().strip_prefix(root).expect("below the root").to_string_lossy().into_owned();
+            if entry.file_type().expect("the type of a file").is_dir() {
+                let is_foreign =
+                    path.starts_with('.') && !OUR_HIDDEN.iter().any(|ours| Path::new(&path).starts_with(ours));
+                if !is_foreign && !GENERATED.contains(&path.as_str()) && !path.ends_with("__pycache__") {
+                    folders.push(entry.path());
+                }
+            } else if path.starts_with(".ci/") || CHECKED.iter().any(|ending| path.ends_with(ending)) {
+                files.push(path);
+            }
+        }
+    }
+    files.sort();
+    files
+}
+
 #[test]
 fn tracked_files_use_no_rejected_expression() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let files = Command::new("git")
-        .args(["-c", "safe.directory=*", "ls-files", "-z", "--"])
-        .args(CHECKED)
-        .current_dir(&root)
-        .output()
-        .expect("git");
-    assert!(files.status.success(), "git ls-files: {}", String::from_utf8_lossy(&files.stderr));
-    let files = String::from_utf8(files.stdout).expect("names of files");
+    let files = checked_files(&root);
+    for expected in [MYSELF, "README.md", "Makefile", ".ci/run", ".config/nextest.toml", "node/src/main.rs"] {
+        assert!(files.iter().any(|file| file == expected), "{expected} is not among the files");
+    }
     let mut found = Vec::new();
-    for file in files.split_terminator('\0').filter(|file| *file != MYSELF) {
-        // A file that is deleted and not committed yet.
-        let Ok(mut text) = fs::read_to_string(root.join(file)) else { continue };
+    for file in files.iter().filter(|file| *file != MYSELF) {
+        let mut text = fs::read_to_string(root.join(file)).expect(file);
         if file.ends_with(".rs") || file.ends_with(".proto") {
             text = texts(&text);
         }

@@ -15,10 +15,13 @@ use super::{
 
 /// The tables. A key that the page itself lists with its whole path has a default that depends on others.
 pub(crate) fn tables(sources: &Sources, page: &str) -> anyhow::Result<String> {
-    let in_node = |source: &&Source| source.package == "node" && source.path.ends_with("src/config.rs");
-    let source = sources.0.iter().find(in_node).context("node/src/config.rs")?;
-    let is_root = |item: &&Item| matches!(item, Item::Struct(item) if item.ident == "Config");
-    let Some(Item::Struct(root)) = source.file.items.iter().find(is_root) else { anyhow::bail!("no struct Config") };
+    let in_config = |source: &&Source| {
+        source.package == "node" && source.path.iter().any(|part| part == "config" || part == "config.rs")
+    };
+    let mut files = sources.0.iter().filter(in_config).filter(|source| source.may_define("Config"));
+    let found =
+        files.find_map(|source| Some((source, source.file().items.iter().find_map(|item| settings(item, "Config"))?)));
+    let (source, root) = found.context("the module config of the node has no struct Config")?;
     let mut pages = Tables { sources, page, text: String::new() };
     pages.table(source, root, "", false, "Keys at the top of the file, before the first `[table]`.")?;
     ensure!(pages.text.contains("## `[store]`"), "the tables of the file are not found any more");
@@ -55,7 +58,7 @@ impl<'s> Tables<'s> {
             let name = field.ident.as_ref().context("a field without a name")?.unraw().to_string();
             let key = serde(&field.attrs, "rename").unwrap_or_else(|| name.clone());
             let shape = Shape::of(&field.ty);
-            if let Some((source, inner)) = self.sources.find(source, |item| settings(item, &shape.name)) {
+            if let Some((source, inner)) = self.sources.find(source, &shape.name, |item| settings(item, &shape.name)) {
                 let path = if path.is_empty() { key } else { format!("{path}.{key}") };
                 below.push((source, inner, path, shape.is_list, doc(&field.attrs)));
                 continue;
@@ -109,7 +112,7 @@ impl<'s> Tables<'s> {
             _ if shape.is_list => Some(Value::List(Vec::new())),
             "bool" => Some(Value::Text("false".to_owned())),
             name => {
-                let (_, item) = self.sources.find(source, |item| words(item, name))?;
+                let (_, item) = self.sources.find(source, name, |item| words(item, name))?;
                 let is_default = |attribute: &syn::Attribute| attribute.path().is_ident("default");
                 let default = item.variants.iter().find(|variant| variant.attrs.iter().any(is_default))?;
                 Some(Value::Text(default.ident.to_string().to_lowercase()))
@@ -119,7 +122,7 @@ impl<'s> Tables<'s> {
 
     /// The words that a key takes, each with its meaning.
     fn values(&self, source: &Source, shape: &Shape) -> Option<String> {
-        let (_, item) = self.sources.find(source, |item| words(item, &shape.name))?;
+        let (_, item) = self.sources.find(source, &shape.name, |item| words(item, &shape.name))?;
         let word = |variant: &syn::Variant| {
             let meaning = doc(&variant.attrs);
             format!("`{}`: {}", variant.ident.to_string().to_lowercase(), meaning.trim_end_matches('.'))

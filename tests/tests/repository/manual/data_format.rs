@@ -9,9 +9,12 @@ use super::sources::{Source, Sources};
 
 /// The page with the names of the code.
 pub(crate) fn page(sources: &Sources, text: &str) -> anyhow::Result<String> {
-    let in_keys = |source: &&Source| source.path.ends_with("storage/engine/src/keys.rs");
+    let in_keys = |source: &&Source| {
+        source.package == "storage/engine"
+            && (source.path.ends_with("src/keys.rs") || source.path.ends_with("src/keys/mod.rs"))
+    };
     let source = sources.0.iter().find(in_keys).context("storage/engine/src/keys.rs")?;
-    let mut tables = source.file.items.iter().find_map(tables).context("no enum with the bytes of tables")?;
+    let mut tables = source.file().items.iter().find_map(tables).context("no enum with the bytes of tables")?;
     let (mut page, mut in_state) = (String::new(), false);
     for line in text.lines() {
         if line.starts_with('#') {

@@ -67,9 +67,7 @@ impl<'s> Defaults<'s> {
         let source = match module.rsplit("::").next() {
             Some("") | None => self.source,
             Some(module) => {
-                let is_module = |source: &&Source| {
-                    source.package == self.source.package && source.path.file_stem().is_some_and(|stem| stem == module)
-                };
+                let is_module = |source: &&Source| source.package == self.source.package && source.is_module(module);
                 self.sources.0.iter().find(is_module)?
             }
         };
@@ -77,7 +75,7 @@ impl<'s> Defaults<'s> {
             Item::Fn(function) if function.sig.ident == name => Some(&*function.block),
             _ => None,
         };
-        let (source, block) = self.sources.find(source, of_name)?;
+        let (source, block) = self.sources.find(source, name, of_name)?;
         Self { source, ..self }.block(block, Scope::new()).map(|(value, _)| value)
     }
 
@@ -92,7 +90,7 @@ impl<'s> Defaults<'s> {
                 _ => None,
             })
         };
-        let Some(block) = self.source.file.items.iter().find_map(block) else { return BTreeMap::new() };
+        let Some(block) = self.source.file().items.iter().find_map(block) else { return BTreeMap::new() };
         let (scope, last) = self.locals(block, Scope::new());
         let Some(Expr::Struct(fields)) = last else { return BTreeMap::new() };
         let value = |field: &'s syn::FieldValue| match &field.member {
@@ -195,7 +193,7 @@ impl<'s> Defaults<'s> {
                     Item::Const(item) if item.ident == name => Some(&*item.expr),
                     _ => None,
                 };
-                let (source, expression) = self.sources.find(self.source, constant)?;
+                let (source, expression) = self.sources.find(self.source, name, constant)?;
                 Self { source, ..self }.value(expression, &Scope::new())
             }
             // Variants of settings are written in lower case.

@@ -10,7 +10,7 @@ use std::{
 
 use syn::{Expr, File, ImplItemFn, Item, ItemFn, Macro, Token, parse::ParseStream, visit::Visit};
 
-use super::sources::{Sources, cell, doc_lines, string};
+use super::sources::{Source, Sources, cell, doc_lines, string};
 
 const PREFIX: &str = "securanet_";
 
@@ -21,15 +21,28 @@ struct Metric {
     meaning: String,
 }
 
-pub(crate) fn table(sources: &Sources) -> String {
+/// The metrics that these files describe or record.
+fn read<'s>(sources: impl Iterator<Item = &'s Source>) -> BTreeMap<String, Metric> {
+    let has_metrics =
+        |source: &&Source| ["counter!", "gauge!", "histogram!", "//! |"].iter().any(|mark| source.text.contains(mark));
     let mut metrics = BTreeMap::new();
-    for source in &sources.0 {
-        let mut reader = Reader { names: names(&source.file), metrics: &mut metrics, function: Function::default() };
-        reader.visit_file(&source.file);
-        for (name, meaning) in documented(&source.file) {
+    for file in sources.filter(has_metrics).map(Source::file) {
+        let mut reader = Reader { names: names(file), metrics: &mut metrics, function: Function::default() };
+        reader.visit_file(file);
+        for (name, meaning) in documented(file) {
             metrics.entry(name).or_default().meaning = meaning;
         }
     }
+    metrics
+}
+
+/// The names of the metrics of the crates in these folders.
+pub(crate) fn of_packages(sources: &Sources, packages: &[&str]) -> BTreeSet<String> {
+    read(sources.0.iter().filter(|source| packages.contains(&source.package.as_str()))).into_keys().collect()
+}
+
+pub(crate) fn table(sources: &Sources) -> String {
+    let metrics = read(sources.0.iter());
     let mut table = "| metric | type | labels | meaning |\n|---|---|---|---|\n".to_owned();
     for (name, Metric { kind, labels, meaning }) in metrics {
         let labels = labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");

@@ -1,14 +1,14 @@
 //! Keeps the manual equal to the code: its reference pages, and the files that it names.
 //!
 //! The tables of these pages are generated from the sources. When a page and the code differ, the test fails;
-//! `UPDATE_MANUAL=1 cargo test -p securanet-tests --test manual` rewrites the page.
+//! `UPDATE_MANUAL=1 cargo test -p securanet-tests --test repository manual` rewrites the page.
 
 mod configuration;
 mod data_format;
 mod default;
-mod metrics;
+pub(crate) mod metrics;
 mod policies;
-mod sources;
+pub(crate) mod sources;
 
 use std::{
     env, fs,
@@ -21,7 +21,7 @@ use self::sources::Sources;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The generated part of a page stands between these lines; the text around it is written by hand.
-const BEGIN: &str = "<!-- generated from the code, see tests/tests/manual.rs -->\n";
+const BEGIN: &str = "<!-- generated from the code, see tests/tests/repository/manual/ -->\n";
 const END: &str = "<!-- end of the generated part -->\n";
 
 /// Compares a page with what the code makes of it, or rewrites it.
@@ -37,7 +37,7 @@ fn check(page: &str, make: impl FnOnce(&str) -> anyhow::Result<String>) -> anyho
     ensure!(
         found == expected,
         "{page} differs from the code, first here:\npage: {}\ncode: {}\n\
-         `UPDATE_MANUAL=1 cargo test -p securanet-tests --test manual` rewrites it",
+         `UPDATE_MANUAL=1 cargo test -p securanet-tests --test repository manual` rewrites it",
         first.map_or("", |(old, _)| old),
         first.map_or("", |(_, new)| new),
     );

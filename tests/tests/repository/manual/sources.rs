@@ -1,6 +1,9 @@
-//! The source files of all crates, parsed, and what the reference pages read from them: doc comments and attributes.
+//! The source files of all crates, and what the reference pages read from them: doc comments and attributes.
+//!
+//! Parsing all files takes many seconds, so a file is parsed only once its text has the word that is looked for.
 
 use std::{
+    cell::OnceCell,
     fs,
     path::{Path, PathBuf},
 };
@@ -16,8 +19,28 @@ pub(crate) struct Source {
     pub(crate) package: String,
     /// The file's path.
     pub(crate) path: PathBuf,
+    /// Its text.
+    pub(crate) text: String,
+    parsed: OnceCell<syn::File>,
+}
+
+impl Source {
     /// Its items.
-    pub(crate) file: syn::File,
+    pub(crate) fn file(&self) -> &syn::File {
+        let parse = || syn::parse_file(&self.text).unwrap_or_else(|error| panic!("{}: {error}", self.path.display()));
+        self.parsed.get_or_init(parse)
+    }
+
+    /// Whether it is the module with this name: `NAME.rs` or `NAME/mod.rs`.
+    pub(crate) fn is_module(&self, name: &str) -> bool {
+        self.path.ends_with(format!("{name}.rs")) || self.path.ends_with(format!("{name}/mod.rs"))
+    }
+
+    /// Whether its text has a definition such as `struct NAME`; false only if it defines no such item.
+    pub(crate) fn may_define(&self, name: &str) -> bool {
+        let is_defined = |keyword: &&str| self.text.contains(&format!("{keyword} {name}"));
+        ["struct", "enum", "fn", "const"].iter().any(is_defined)
+    }
 }
 
 /// The source files of all crates, without their integration tests.
@@ -28,7 +51,9 @@ impl Sources {
         let manifest: toml::Table = fs::read_to_string(format!("{ROOT}/Cargo.toml"))?.parse()?;
         let members = manifest["workspace"]["members"].as_array().context("workspace.members")?;
         let mut sources = Vec::new();
-        for package in members.iter().filter_map(toml::Value::as_str).filter(|package| *package != "tests") {
+        for package in
+            members.iter().filter_map(toml::Value::as_str).filter(|package| !Path::new(package).starts_with("tests"))
+        {
             read_folder(package, &Path::new(ROOT).join(package).join("src"), &mut sources)?;
         }
         Ok(Self(sources))
@@ -38,12 +63,15 @@ impl Sources {
     pub(crate) fn find<'s, T>(
         &'s self,
         from: &Source,
+        name: &str,
         choose: impl Fn(&'s Item) -> Option<T>,
     ) -> Option<(&'s Source, T)> {
         let in_file = |source: &&Source| source.path == from.path;
         let in_package = |source: &&Source| source.package == from.package;
-        let item = |source: &'s Source| Some((source, source.file.items.iter().find_map(&choose)?));
-        let of = |keep: &dyn Fn(&&Source) -> bool| self.0.iter().filter(|source| keep(source)).find_map(item);
+        let item = |source: &'s Source| Some((source, source.file().items.iter().find_map(&choose)?));
+        let of = |keep: &dyn Fn(&&Source) -> bool| {
+            self.0.iter().filter(|source| keep(source) && source.may_define(name)).find_map(item)
+        };
         of(&in_file).or_else(|| of(&in_package)).or_else(|| of(&|_| true))
     }
 }
@@ -56,8 +84,8 @@ fn read_folder(package: &str, folder: &Path, sources: &mut Vec<Source>) -> anyho
         if path.is_dir() {
             read_folder(package, &path, sources)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let file = syn::parse_file(&fs::read_to_string(&path)?).with_context(|| path.display().to_string())?;
-            sources.push(Source { package: package.to_owned(), path, file });
+            let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+            sources.push(Source { package: package.to_owned(), path, text, parsed: OnceCell::new() });
         }
     }
     Ok(())

@@ -130,7 +130,7 @@ fn p4_mail_of_a_failed_gateway_is_taken_over() {
     let took = killed.elapsed();
     println!("taken over after {took:?}");
     assert!(took < TAKEOVER, "P4: taken over after {took:?}");
-    sleep(Duration::from_secs(2));
+    wait_until("the queue is empty", || store.command("queue list --json").unwrap().trim() == "[]");
     assert_eq!(remote.received().len(), 1, "P2: it was delivered twice");
 }
 

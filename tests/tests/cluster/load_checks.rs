@@ -10,6 +10,7 @@ use securanet_tests::{
         sites::{Place, Plan, Sites},
     },
     dialogue::Dialogue,
+    real_ports::wait,
     server::address,
 };
 
@@ -62,9 +63,8 @@ fn checks_detect_lost_duplicated_changed_and_refused_mail() {
     assert!(noticed().contains("P1"), "{}", noticed());
 
     node.cli(&["account", "suspend", &address("ann")], "").unwrap();
-    let ((), _) = workload.load(strength, 2, || sleep(Duration::from_secs(2)));
-    let broken = workload.broken().join("\n");
-    for answer in ["550 5.2.1", "535 5.7.8", "NO [CONTACTADMIN]"] {
-        assert!(broken.contains(answer), "{answer}: {broken}");
-    }
+    let replies = ["550 5.2.1", "535 5.7.8", "NO [CONTACTADMIN]"];
+    let are_noticed = || Ok(replies.iter().all(|reply| workload.broken().join("\n").contains(reply)));
+    let (noticed, _) = workload.load(strength, 2, || wait("each refusal is noticed", are_noticed));
+    assert!(noticed.is_ok(), "not all of {replies:?}: {:#?}", workload.broken());
 }

@@ -13,6 +13,7 @@ use securanet_tests::{
         sites::Place,
     },
     mock_smtp::{Behaviour, Stage},
+    real_ports::wait,
 };
 use serde_json::Value;
 
@@ -71,7 +72,8 @@ fn p4_another_site_takes_over_mail_of_the_only_gateway_at_home() {
         assert!(took < TAKEOVER, "P4: taken over after {took:?}");
         cluster.sites.node("g").unwrap().start().unwrap();
     }
-    sleep(Duration::from_secs(2));
+    let store = cluster.sites.node("b").unwrap();
+    wait("the queue is empty", || Ok(store.cli(&["queue", "list", "--json"], "")?.trim() == "[]")).unwrap();
     let mut texts: Vec<_> = cluster.remote.received().into_iter().map(|taken| taken.text).collect();
     let count = texts.len();
     texts.sort();

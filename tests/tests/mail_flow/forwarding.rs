@@ -8,6 +8,7 @@ use std::{
 use securanet_tests::{
     dialogue::Dialogue,
     mock_smtp::{Behaviour, MockSmtpServer, ReceivedMessage, Stage},
+    real_ports::wait,
     server::{Options, Server, address},
 };
 
@@ -198,7 +199,7 @@ fn duplicate_submission_is_forwarded_once() {
     }
     assert!(send(&server, STRANGER, &address("ann"), "other", "").starts_with("250"));
     await_received(&remote, 2);
-    sleep(QUIET);
+    wait("the queue is empty", || Ok(server.command("queue list --json")?.trim() == "[]")).unwrap();
     assert_eq!((remote.received().len(), inbox(&server, "ann").len()), (2, 2));
     let items = server.cli(&["trace", "<again@mock.example>", "--json"], "").unwrap();
     assert_eq!(serde_json::from_str::<Vec<serde_json::Value>>(&items).unwrap().len(), 1, "{items}");

@@ -133,7 +133,7 @@ fn mbsync_synchronises_maildir_and_mailbox_in_both_directions() {
     fs::write(
         &config,
         format!(
-            "IMAPStore far\nHost localhost\nPort {}\nUser {}\nPass \"{PASSWORD}\"\nSSLType IMAPS\nCertificateFile {}\nPipelineDepth 50\n\n\
+            "FSync no\n\nIMAPStore far\nHost localhost\nPort {}\nUser {}\nPass \"{PASSWORD}\"\nSSLType IMAPS\nCertificateFile {}\nPipelineDepth 50\n\n\
              MaildirStore near\nPath {}/\n\nChannel sync\nFar :far:Work\nNear :near:Work\nCreate Both\nExpunge Both\nSync All\nSyncState *\n",
             server.port("imaps"),
             address("ann"),

@@ -20,7 +20,7 @@ use securanet_tests::{
     probes::{get, wait_until},
     real_ports::run_again,
     restart,
-    server::{DOMAIN, PASSWORD, address, binary, free_port, must},
+    server::{DOMAIN, PASSWORD, address, binary, must},
 };
 
 /// Set in the process that runs in namespaces of its own: the folder of the test.

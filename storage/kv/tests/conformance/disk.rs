@@ -25,7 +25,7 @@ const SIGABRT: i32 = 6;
 /// Runs the current test again in a separate process; returns whether it reached its `abort`, which cleans nothing up.
 fn aborts_in(directory: &Path) -> bool {
     let status = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", thread::current().name().expect("the thread of a test has its name")])
+        .args(["--exact", thread::current().name().unwrap()])
         .env(KILLED, directory)
         .stdout(Stdio::null())
         .stderr(Stdio::null())

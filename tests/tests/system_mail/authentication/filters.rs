@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use anyhow::ensure;
-use base64::{Engine, engine::general_purpose::STANDARD};
 use securanet_tests::{
     dialogue::Dialogue,
     filters::{Filter, MALWARE, gtube},

@@ -7,7 +7,7 @@ use securanet_tests::{
     dialogue::Dialogue,
     messages::{id_of, message, transaction},
     real_ports::wait,
-    server::{Server, address},
+    server::Server,
 };
 
 pub(crate) const LOCAL: Ipv4Addr = Ipv4Addr::LOCALHOST;

@@ -2,11 +2,9 @@
 
 use anyhow::ensure;
 use securanet_tests::{
-    dialogue::Dialogue,
     filters::{Filter, MALWARE},
     messages::{id_of, quarantined},
     real_ports::wait,
-    server::{Options, Server},
 };
 
 use super::{

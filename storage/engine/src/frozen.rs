@@ -173,7 +173,7 @@ fn check(group: u32, commands: Vec<Command>, frozen: &str) {
     let mut today = Group::new(group);
     for command in commands {
         let reply = today.run(command.clone());
-        assert!(!crate::is_refusal(&reply), "{command:?}: {reply:?}");
+        assert!(!reply.is_refusal(), "{command:?}: {reply:?}");
     }
     for (now, then) in written(&today).lines().zip(frozen.lines()) {
         assert_eq!(now, then, "this release writes a different format");

@@ -56,7 +56,7 @@ impl Group {
         let before = self.truth();
         let request = self.request(vec![command]);
         let reply = self.propose(vec![request]).remove(0).remove(0);
-        if crate::is_refusal(&reply) {
+        if reply.is_refusal() {
             assert_eq!(self.truth(), before, "a refusal changes nothing: {reply:?}");
             assert_eq!(self.touched, [], "a refusal notifies no watch");
         }

@@ -2,11 +2,10 @@
 
 use quick_xml::{
     NsReader,
-    escape::resolve_xml_entity,
-    events::{BytesRef, BytesStart, Event},
+    events::{BytesStart, Event},
     name::ResolveResult,
 };
-use securanet_web::escape;
+use securanet_web::{escape, xml::resolve_reference};
 
 /// The deepest request, a filter with a parameter, has five levels.
 const DEPTH_MAX: usize = 16;
@@ -113,19 +112,14 @@ pub(crate) fn parse(body: &[u8]) -> Result<Element, String> {
             }
             (_, Event::Text(text)) => String::from_utf8_lossy(&text).into_owned(),
             (_, Event::CData(text)) => String::from_utf8_lossy(&text).into_owned(),
-            (_, Event::GeneralRef(reference)) => resolve(&reference).ok_or("entities are not supported")?,
+            (_, Event::GeneralRef(reference)) => {
+                resolve_reference(&String::from_utf8_lossy(&reference)).ok_or("entities are not supported")?
+            }
             (_, Event::DocType(_)) => return Err("document types and entities are not supported".to_owned()),
             (_, Event::Eof) => return Err("it is incomplete".to_owned()),
             _ => continue,
         };
         open.last_mut().into_iter().for_each(|element| element.text.push_str(&text));
-    }
-}
-
-fn resolve(reference: &BytesRef<'_>) -> Option<String> {
-    match reference.resolve_char_ref().ok()? {
-        Some(character) => Some(character.into()),
-        None => resolve_xml_entity(&reference.decode().ok()?).map(str::to_owned),
     }
 }
 

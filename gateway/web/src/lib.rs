@@ -10,6 +10,7 @@ pub mod metric;
 mod server;
 pub mod setup;
 pub mod unsubscribe;
+pub mod xml;
 
 pub use hyper::{HeaderMap, Method, StatusCode, header};
 use securanet_gateway::store::BoxFuture;

@@ -4,24 +4,12 @@ use hyper::{StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::json;
 
-use super::{Endpoint, Endpoints, Mailbox, XML};
+use super::{Endpoint, Endpoints, Mailbox, XML, pox_request::element};
 use crate::{Request, Response, escape};
 
 const SCHEMAS: &str = "http://schemas.microsoft.com/exchange/autodiscover";
 const POX_PATH: &str = "/autodiscover/autodiscover.xml";
 const JSON: &str = "application/json; charset=utf-8";
-
-/// The text of the first element with this name. A request has only two values, so it needs no XML parser.
-pub(crate) fn element(xml: &str, name: &str) -> Option<String> {
-    let is_named = |tag: &str| {
-        let qualified = tag.split_whitespace().next().filter(|qualified| !qualified.starts_with('/'));
-        qualified
-            .and_then(|qualified| qualified.rsplit(':').next())
-            .is_some_and(|local| local.eq_ignore_ascii_case(name))
-    };
-    let (_, text) = xml.split('<').filter_map(|piece| piece.split_once('>')).find(|(tag, _)| is_named(tag))?;
-    Some(text.trim().replace("&apos;", "'").replace("&#39;", "'").replace("&amp;", "&"))
-}
 
 fn document(schema: &str, content: &str) -> Response {
     let body = format!(
@@ -40,7 +28,7 @@ pub(super) fn error(code: u16, message: &str) -> Response {
 }
 
 pub(super) fn pox(endpoints: &Endpoints, mailbox: &Mailbox, request: &Request) -> Response {
-    let schema = element(&String::from_utf8_lossy(&request.body), "AcceptableResponseSchema").unwrap_or_default();
+    let schema = element(&request.body, "AcceptableResponseSchema").unwrap_or_default();
     let is_active_sync = schema.contains("mobilesync");
     let account = |content: &str| {
         document(

@@ -4,8 +4,9 @@
 //! does not reveal whether an address exists here.
 
 mod autoconfig;
-pub(crate) mod autodiscover;
+mod autodiscover;
 mod cms;
+pub(crate) mod pox_request;
 mod profile;
 
 use std::sync::{Arc, OnceLock};
@@ -135,7 +136,7 @@ impl ClientSetup {
         };
         let typed = match format {
             Format::Autoconfig | Format::Profile => request.parameter("emailaddress"),
-            Format::Pox => autodiscover::element(&String::from_utf8_lossy(&request.body), "EMailAddress"),
+            Format::Pox => pox_request::element(&request.body, "EMailAddress"),
             Format::Json => autodiscover::address_of_json(request),
         };
         let Some(typed) = typed.filter(|typed| !typed.is_empty()) else {

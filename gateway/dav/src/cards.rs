@@ -82,7 +82,8 @@ impl AddressData {
 
 pub(crate) async fn get(
     session: &Session,
-    (book, name): (&BookPath, &str),
+    book: &BookPath,
+    name: &str,
     request: &Request,
 ) -> Result<Response, Refusal> {
     let entry = session.open(book).await?.get(name).ok_or(Refusal::NotFound)?;
@@ -116,7 +117,8 @@ fn condition(request: &Request) -> Result<Condition, Refusal> {
 
 pub(crate) async fn put(
     session: &Session,
-    (book, name): (&BookPath, &str),
+    book: &BookPath,
+    name: &str,
     request: &Request,
 ) -> Result<Response, Refusal> {
     let owner = session.writer(book)?;
@@ -149,7 +151,8 @@ pub(crate) async fn put(
 
 pub(crate) async fn delete(
     session: &Session,
-    (book, name): (&BookPath, &str),
+    book: &BookPath,
+    name: &str,
     request: &Request,
 ) -> Result<Response, Refusal> {
     let command = BookCommand::DeleteCard(name.to_owned(), condition(request)?);

@@ -58,13 +58,13 @@ impl Dav {
             ("REPORT", _) => Err(Refusal::dav("supported-report")),
             ("MKCOL", Resource::Book(book)) => collections::create(&session, book, request).await,
             ("DELETE", Resource::Book(book)) => collections::delete(&session, book).await,
-            ("GET" | "HEAD", Resource::Card(book, name)) => cards::get(&session, (book, name), request).await,
+            ("GET" | "HEAD", Resource::Card(book, name)) => cards::get(&session, book, name, request).await,
             ("GET" | "HEAD", _) => Ok(Response::text(
                 StatusCode::OK,
                 "This is a CardDAV server. Enter this address in your contacts program.",
             )),
-            ("PUT", Resource::Card(book, name)) => cards::put(&session, (book, name), request).await,
-            ("DELETE", Resource::Card(book, name)) => cards::delete(&session, (book, name), request).await,
+            ("PUT", Resource::Card(book, name)) => cards::put(&session, book, name, request).await,
+            ("DELETE", Resource::Card(book, name)) => cards::delete(&session, book, name, request).await,
             ("MKCOL", _) => Err(Refusal::carddav("addressbook-collection-location-ok")),
             _ => Ok(Response::empty(StatusCode::METHOD_NOT_ALLOWED).with(header::ALLOW, METHODS)),
         }

@@ -47,7 +47,8 @@ impl Resource {
         let decode = |segment| percent_decode_str(segment).decode_utf8().ok();
         let segments: Vec<_> =
             path.split('/').filter(|segment| !segment.is_empty()).take(6).map(decode).collect::<Option<_>>()?;
-        let (segments, id): (Vec<&str>, _) = (segments.iter().map(AsRef::as_ref).collect(), account.to_string());
+        let segments: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
+        let id = account.to_string();
         let (book, rest) = match segments[..] {
             [] | ["dav"] => return Some(Self::Root),
             ["dav", "principals", own] if own == id => return Some(Self::Principal),

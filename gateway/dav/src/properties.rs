@@ -125,7 +125,7 @@ impl Node {
             ((DAV, "sync-token") | (APPLE, "getctag"), Self::Book(path, book, audience))
                 if *path != BookPath::Directory =>
             {
-                sync::token(session, (path, audience), Position::end_of(book))
+                sync::token(session, path, audience, Position::end_of(book))
             }
             (_, Self::Book(path, book, _)) => return value_of_book(path, book, name),
             _ => return None,

@@ -65,14 +65,14 @@ async fn query(session: &Session, book: &BookPath, report: &Element) -> Result<V
     };
     let results_max = limit(report, CARDDAV)?.min(results_max);
     let path = book.clone();
-    let searched = tokio::task::spawn_blocking(move || search(&view, (&path, &filter), results_max)).await;
+    let searched = tokio::task::spawn_blocking(move || search(&view, &path, &filter, results_max)).await;
     let (mut items, is_complete) = searched.map_err(|error| StoreError::Internal(error.to_string()))?;
     items.extend((!is_complete).then(|| Item::truncated(session, book)));
     Ok(items)
 }
 
 /// The matching cards, and whether these are all.
-fn search(view: &View, (book, filter): (&BookPath, &Filter), results_max: usize) -> (Vec<Item>, bool) {
+fn search(view: &View, book: &BookPath, filter: &Filter, results_max: usize) -> (Vec<Item>, bool) {
     let needles = filter.needles();
     let began = Instant::now();
     let mut items = Vec::new();

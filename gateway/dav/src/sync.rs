@@ -15,14 +15,19 @@ use crate::{
     xml::{DAV, Element},
 };
 
-fn prefix(session: &Session, (book, audience): (&BookPath, &Audience)) -> String {
+fn prefix(session: &Session, book: &BookPath, audience: &Audience) -> String {
     let domain = if let Audience::Domain(domain) = audience { Some(domain) } else { None };
     let view = tag_of(&format!("{} {} {}", session.account.id, session.account.created.get(), book.name()), domain);
     format!("urn:securanet:sync:{}-", hex(&view.0[..8]))
 }
 
-pub(crate) fn token(session: &Session, view: (&BookPath, &Audience), Position { read, clean }: Position) -> String {
-    format!("{}{read}-{clean}", prefix(session, view))
+pub(crate) fn token(
+    session: &Session,
+    book: &BookPath,
+    audience: &Audience,
+    Position { read, clean }: Position,
+) -> String {
+    format!("{}{read}-{clean}", prefix(session, book, audience))
 }
 
 fn position(token: &str, prefix: &str) -> Option<Position> {
@@ -37,7 +42,7 @@ pub(crate) async fn changes(session: &Session, book: &BookPath, report: &Element
     let results_max = reports::limit(report, DAV)?;
     let view = session.open_whole(book).await?;
     let given = report.child(DAV, "sync-token").map_or("", |token| token.text.trim());
-    let from = position(given, &prefix(session, (book, &view.audience))).filter(|from| from.continues_in(view.book()));
+    let from = position(given, &prefix(session, book, &view.audience)).filter(|from| from.continues_in(view.book()));
     let from = from.ok_or_else(|| Refusal::dav("valid-sync-token"))?;
     let (visible, hidden): (Vec<_>, Vec<_>) =
         view.copy.entries().filter(|entry| entry.number > from.read).partition(|entry| view.audience.sees(&entry.card));
@@ -55,7 +60,7 @@ pub(crate) async fn changes(session: &Session, book: &BookPath, report: &Element
         Some((last, _)) if is_truncated => from.advanced(view.book(), *last),
         _ => Position::end_of(view.book()),
     };
-    let end = Item::Xml(format!("<d:sync-token>{}</d:sync-token>\n", token(session, (book, &view.audience), to)));
+    let end = Item::Xml(format!("<d:sync-token>{}</d:sync-token>\n", token(session, book, &view.audience, to)));
     let truncated = is_truncated.then(|| Item::truncated(session, book));
     Ok(changes.into_iter().map(|(_, item)| item).chain(truncated).chain([end]).collect())
 }

@@ -11,8 +11,10 @@ use securanet_web::{escape, xml::resolve_reference};
 const DEPTH_MAX: usize = 16;
 /// A multiget of all cards of an account.
 const ELEMENTS_MAX: usize = 30_000;
-/// Attributes of one element, and of all.
-const ATTRIBUTES_MAX: (usize, usize) = (32, 30_000);
+/// Attributes of one element.
+const ELEMENT_ATTRIBUTES_MAX: usize = 32;
+/// Attributes of all elements.
+const ATTRIBUTES_MAX: usize = 30_000;
 /// Size of a name or a namespace, which is copied for each element.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -95,8 +97,9 @@ pub(crate) fn parse(body: &[u8]) -> Result<Element, String> {
         let text = match reader.read_resolved_event().map_err(|error| error.to_string())? {
             (space, Event::Start(start)) => {
                 let element = begin(&space, &start)?;
-                (elements, attributes) = (elements + 1, attributes + element.attributes.len());
-                if open.len() >= DEPTH_MAX || elements > ELEMENTS_MAX || attributes > ATTRIBUTES_MAX.1 {
+                elements += 1;
+                attributes += element.attributes.len();
+                if open.len() >= DEPTH_MAX || elements > ELEMENTS_MAX || attributes > ATTRIBUTES_MAX {
                     return Err(format!(
                         "it has more than {DEPTH_MAX} levels, or {ELEMENTS_MAX} elements or attributes"
                     ));
@@ -141,8 +144,8 @@ fn begin(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element, S
         let attribute = attribute.map_err(|error| error.to_string())?;
         let value = attribute.unescape_value().map_err(|error| error.to_string())?;
         element.attributes.push((String::from_utf8_lossy(attribute.key.as_ref()).into_owned(), value.into_owned()));
-        if element.attributes.len() > ATTRIBUTES_MAX.0 {
-            return Err(format!("an element has more than {} attributes", ATTRIBUTES_MAX.0));
+        if element.attributes.len() > ELEMENT_ATTRIBUTES_MAX {
+            return Err(format!("an element has more than {ELEMENT_ATTRIBUTES_MAX} attributes"));
         }
     }
     Ok(element)

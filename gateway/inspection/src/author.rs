@@ -234,7 +234,8 @@ mod tests {
             vec!["From: a@a.example\r\n", "From:", "\r\nFrom: ", "fROM :", "b@b.example", "a.example", &many];
         pieces.extend(["\r\n", "\r\n ", "\r", "\0", "X: y\r\n", "junk", "--", "\x0c", "\u{e4}", "=?utf-8?q?=40?="]);
         pieces.extend(" <>()\",;:@.\\[]".split_inclusive(|_| true));
-        let (mut state, mut authors) = (33_u64, 0);
+        let mut state = 33_u64;
+        let mut authors = 0;
         let mut random = |below: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             usize::try_from(state >> 33).unwrap() % below

@@ -7,6 +7,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::{
     StatusCode,
     body::{Body, Incoming},
+    http::request::Parts,
     server::conn::http1,
     service::service_fn,
 };
@@ -63,7 +64,7 @@ impl Web {
         let routed = |service| Some((service, Service::route(service, request.method(), request.uri().path())?));
         let (name, response) = match self.services.iter().map(Arc::as_ref).find_map(routed) {
             Some((service, route)) => {
-                (service.name(), self.pass(client, (service, route), request).await.unwrap_or_else(|refusal| refusal))
+                (service.name(), self.pass(client, service, route, request).await.unwrap_or_else(|refusal| refusal))
             }
             None => ("none", Response::text(StatusCode::NOT_FOUND, "not found")),
         };
@@ -74,7 +75,8 @@ impl Web {
     async fn pass(
         &self,
         client: &Client,
-        (service, route): (&dyn Service, Route),
+        service: &dyn Service,
+        route: Route,
         request: hyper::Request<Incoming>,
     ) -> Result<Response, Response> {
         let (head, body) = request.into_parts();
@@ -96,11 +98,8 @@ impl Web {
             true => service.too_large(&head.method, route.body_bytes_max),
             false => Response::text(StatusCode::BAD_REQUEST, error),
         })?;
-        let method = head.method;
-        let uri = head.uri;
-        let headers = head.headers;
-        let key = client.key.clone();
-        Ok(service.respond(Request { method, uri, headers, body, login, key }).await)
+        let Parts { method, uri, headers, .. } = head;
+        Ok(service.respond(Request { method, uri, headers, body, login, key: client.key.clone() }).await)
     }
 
     async fn read(

@@ -177,7 +177,8 @@ mod tests {
     }
 
     fn evaluate(zone: &Zone, author: &str, verdict: Verdict, sender: &str) -> Evaluation {
-        let (author, spf) = (DomainName::parse(author).unwrap(), Entry::new(Method::Spf, verdict).about("", sender));
+        let author = DomainName::parse(author).unwrap();
+        let spf = Entry::new(Method::Spf, verdict).about("", sender);
         async { Author::find(zone, &author).await.check(zone, Some(&spf), &[]).await }.now_or_never().unwrap().unwrap()
     }
 

@@ -129,8 +129,8 @@ mod tests {
         };
         let sets: String = (1..=20).map(set).collect();
         let text = format!("{sets}DKIM-Signature: v=1; d=bank.example; s=z; {tags}\r\nFrom: a@bank.example\r\n\r\n");
-        let (message, dns) =
-            (collected(text.as_bytes(), 100), Limited::new(&Zone, Instant::now() + Duration::from_secs(13)));
+        let message = collected(text.as_bytes(), 100);
+        let dns = Limited::new(&Zone, Instant::now() + Duration::from_secs(13));
         let spf = async { Some(Entry::new(Method::Spf, Verdict::Fail)) };
         let checked = Verifier::new().unwrap().check(&message, spf, (&dns, &dns)).await;
         let verdicts: Vec<_> = checked.entries.iter().map(|entry| entry.verdict.name()).collect();

@@ -13,17 +13,16 @@ pub(crate) fn parse(header: &[u8]) -> AuthenticatedMessage<'_> {
     let mut parsed = AuthenticatedMessage::default();
     for (name, value) in fields(header).filter_map(|field| field.split()) {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-        let field = (name, value);
         if is("dkim-signature") {
-            parsed.has_dkim_errors |= !add(&mut parsed.dkim_headers, field, dkim::Signature::parse);
+            parsed.has_dkim_errors |= !add(&mut parsed.dkim_headers, name, value, dkim::Signature::parse);
         } else if is("arc-message-signature") {
-            parsed.has_arc_errors |= !add(&mut parsed.ams_headers, field, arc::Signature::parse);
+            parsed.has_arc_errors |= !add(&mut parsed.ams_headers, name, value, arc::Signature::parse);
         } else if is("arc-seal") {
-            parsed.has_arc_errors |= !add(&mut parsed.as_headers, field, arc::Seal::parse);
+            parsed.has_arc_errors |= !add(&mut parsed.as_headers, name, value, arc::Seal::parse);
         } else if is("arc-authentication-results") {
-            parsed.has_arc_errors |= !add(&mut parsed.aar_headers, field, arc::Results::parse);
+            parsed.has_arc_errors |= !add(&mut parsed.aar_headers, name, value, arc::Results::parse);
         }
-        parsed.headers.push(field);
+        parsed.headers.push((name, value));
     }
     parsed.ams_headers.sort_by_key(|field| field.header.i);
     parsed.as_headers.sort_by_key(|field| field.header.i);
@@ -34,7 +33,8 @@ pub(crate) fn parse(header: &[u8]) -> AuthenticatedMessage<'_> {
 /// Whether the field is valid.
 fn add<'a, T>(
     list: &mut Vec<Header<'a, T>>,
-    (name, value): (&'a [u8], &'a [u8]),
+    name: &'a [u8],
+    value: &'a [u8],
     parse: fn(&[u8]) -> Result<T, Error>,
 ) -> bool {
     parse(&tags::of_signature(value)).map(|header| list.push(Header { name, value, header })).is_ok()

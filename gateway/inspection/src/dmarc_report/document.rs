@@ -21,11 +21,7 @@ pub(super) fn addresses(counts: &DmarcCounts) -> Vec<Address> {
     uris.iter().filter_map(|uri| Address::parse(uri.uri()).ok()).collect()
 }
 
-pub(super) fn message(
-    counts: &DmarcCounts,
-    (organization, from): (&str, &Address),
-    to: &Address,
-) -> io::Result<String> {
+pub(super) fn message(counts: &DmarcCounts, organization: &str, from: &Address, to: &Address) -> io::Result<String> {
     let published = Dmarc::parse(counts.record.as_bytes()).map_err(io::Error::other)?;
     let begin = u64::from(counts.day) * 86_400;
     let submitter = from.domain();

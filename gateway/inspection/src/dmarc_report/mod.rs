@@ -153,7 +153,7 @@ impl Reporter {
         let shards = u32::try_from(self.client.store().levels().groups().len()).unwrap_or(0).saturating_sub(1).max(1);
         let group = GroupId::new(1 + counts.domain.as_str().bytes().map(u32::from).sum::<u32>() % shards);
         for to in recipients {
-            let text = document::message(counts, (&self.organization, &self.from), to);
+            let text = document::message(counts, &self.organization, &self.from, to);
             let mut sink = self.client.store().put(TENANT, Vec::new(), None).await?;
             sink.write(text.map_err(|error| StoreError::Internal(error.to_string()))?.as_bytes()).await?;
             let id = format!("DMARC report {} {} {to}", counts.day, counts.domain);

@@ -46,7 +46,8 @@ impl Chain {
         &mut self,
         milters: &mut [&mut Run],
         transaction: &Transaction,
-        (bytes, is_last): (&[u8], bool),
+        bytes: &[u8],
+        is_last: bool,
         until: Instant,
     ) {
         let mut body = bytes;
@@ -129,7 +130,8 @@ impl Message {
         }
         if let Some(body) = requests.body {
             body.check_size(self.header.received().len())?;
-            (self.body, self.edits.is_body_replaced) = (Ok(body), true);
+            self.body = Ok(body);
+            self.edits.is_body_replaced = true;
         }
         self.header_changes_bytes += requests.header_bytes;
         requests.header.into_iter().for_each(|change| self.header.apply(change));

@@ -83,7 +83,7 @@ impl Session {
         for run in scanners {
             scans.push(run.write(transaction, Piece::Bytes { bytes, is_last }, until));
         }
-        futures::join!(join_all(scans), self.chain.write(&mut milters, transaction, (bytes, is_last), until));
+        futures::join!(join_all(scans), self.chain.write(&mut milters, transaction, bytes, is_last, until));
         self.block.clear();
     }
 

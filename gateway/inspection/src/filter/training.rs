@@ -43,7 +43,7 @@ async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filte
         return Ok(());
     };
     for job in jobs {
-        train(client, (group, job), filters).await?;
+        train(client, group, job, filters).await?;
         client.screening(group, ScreeningCommand::SettleTraining(job)).await?;
     }
     Ok(())
@@ -51,7 +51,8 @@ async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filte
 
 async fn train(
     client: &StoreClient,
-    (group, job): (GroupId, Training),
+    group: GroupId,
+    job: Training,
     filters: &[&Arc<Filter>],
 ) -> Result<(), StoreError> {
     let DirectoryAnswer::Account(Some(account)) = client.look_up(DirectoryQuery::AccountById(job.account.id)).await?
@@ -64,7 +65,7 @@ async fn train(
     };
     for filter in filters.iter().filter(|filter| filter.settings.covers([account.address.domain()].into_iter())) {
         let controller = filter.settings.controller.as_deref().unwrap_or_default();
-        let learning = rspamd::learn((controller, &filter.password), job.is_spam, &*content);
+        let learning = rspamd::learn(controller, &filter.password, job.is_spam, &*content);
         let learned = timeout(filter.settings.timeout, learning).await;
         let learned = learned.unwrap_or_else(|_| Err(Failure::timeout()));
         filter.note_training(learned.as_ref().err().map(|cause| format!("training at {controller} fails: {cause}")));

@@ -249,11 +249,7 @@ pub(crate) async fn test(address: &str, text: Option<&str>) -> Result<(), Failur
 }
 
 /// Trains the classifier. A message that it knows already, or cannot use, is no failure.
-pub(crate) async fn learn(
-    (address, password): (&str, &str),
-    is_spam: bool,
-    content: &dyn Content,
-) -> Result<(), Failure> {
+pub(crate) async fn learn(address: &str, password: &str, is_spam: bool, content: &dyn Content) -> Result<(), Failure> {
     let path = if is_spam { "/learnspam" } else { "/learnham" };
     let mut post = Post::begin(connect(address).await?, path, &[("Password", password)]).await?;
     let mut at = 0;
@@ -286,7 +282,8 @@ mod tests {
     /// Sends one response for each connection, after the end of the request.
     async fn serve(listener: TcpListener, responses: [(&str, &str); 2]) {
         for (status, body) in responses {
-            let (mut tcp, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            let mut tcp = listener.accept().await.unwrap().0;
+            let mut request = Vec::new();
             while !request.ends_with(b"\r\n0\r\n\r\n") {
                 assert_ne!(tcp.read_buf(&mut request).await.unwrap(), 0);
             }

@@ -52,7 +52,7 @@ impl Division {
                     division.refused.note(verdict, &recipient.rcpt.recipient);
                     division.refusals.push(verdict.clone());
                 }
-                None => division.accept((position, recipient), rulings, junk_folder),
+                None => division.accept(position, recipient, rulings, junk_folder),
             }
         }
         division
@@ -65,7 +65,7 @@ impl Division {
         decisions.map(|decision| decision.action).max().unwrap_or(Action::Deliver)
     }
 
-    fn accept(&mut self, (position, recipient): (usize, &Recipient), rulings: &[Ruling], junk_folder: &str) {
+    fn accept(&mut self, position: usize, recipient: &Recipient, rulings: &[Ruling], junk_folder: &str) {
         let action = |at: usize| rulings[at].otherwise.as_ref().map_or(Action::Deliver, |verdict| verdict.action);
         let mut marked = recipient.clone();
         let accounts = recipient.accepted.accounts();

@@ -76,7 +76,7 @@ impl Screening<'_> {
         if replies.contains(&None) {
             let marked_fields = format!("{outbound_fields}{SPAM_FIELD}");
             let outbound_fields = if division.forwards_spam && is_supported { &marked_fields } else { outbound_fields };
-            self.accept(stored, MessageInfo { outbound_fields, ..info }, (&mut division, &heading), &mut replies).await;
+            self.accept(stored, MessageInfo { outbound_fields, ..info }, &mut division, &heading, &mut replies).await;
         }
         let mut replies: Vec<Reply> = replies.into_iter().flatten().collect();
         if !self.commit.separate() {
@@ -98,13 +98,15 @@ impl Screening<'_> {
         &self,
         stored: Stored,
         info: MessageInfo<'_>,
-        (division, heading): (&mut Division, &Heading),
+        division: &mut Division,
+        heading: &Heading,
         replies: &mut [Option<Reply>],
     ) {
         let messages = match self.commit.finish(stored).await {
             Ok(messages) => messages,
             Err(reply) => {
-                (division.delivered.decisions, division.quarantined.decisions) = Default::default();
+                division.delivered.decisions.clear();
+                division.quarantined.decisions.clear();
                 return replies.iter_mut().filter(|own| own.is_none()).for_each(|own| *own = Some(reply.clone()));
             }
         };

@@ -26,9 +26,8 @@ impl Screening<'_> {
         division: &mut Division,
         heading: &Heading,
     ) -> Reply {
-        let (part, Some((_, first))) = (&mut division.quarantined, messages.first()) else {
-            return store_error::no_commit();
-        };
+        let Some((_, first)) = messages.first() else { return store_error::no_commit() };
+        let part = &mut division.quarantined;
         let message = Quarantined {
             id: self.quarantine_id(first, &part.recipients),
             record: self.record(heading, part.decisions.clone()),
@@ -54,9 +53,10 @@ impl Screening<'_> {
                 );
                 let Some(cause) = division.quarantine_cause.take() else { return store_error::no_commit() };
                 let action = if cause.finding.is_abuse { Action::Reject } else { Action::Defer };
-                part.decisions
-                    .iter_mut()
-                    .for_each(|one| (one.action, one.policy) = (action, "the quarantine is full".to_owned()));
+                for decision in &mut part.decisions {
+                    decision.action = action;
+                    decision.policy = "the quarantine is full".to_owned();
+                }
                 Verdict { action, ..cause }.reply()
             }
             Err(error) => {

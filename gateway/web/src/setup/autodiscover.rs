@@ -82,7 +82,7 @@ pub(super) fn json_error(code: &str, message: &str) -> Response {
     Response::new(StatusCode::BAD_REQUEST, JSON, json!({ "ErrorCode": code, "ErrorMessage": message }).to_string())
 }
 
-pub(super) fn json(endpoints: &Endpoints, mailbox: &Mailbox, (address, request): (&str, &Request)) -> Response {
+pub(super) fn json(endpoints: &Endpoints, mailbox: &Mailbox, address: &str, request: &Request) -> Response {
     let protocol = request.parameter("protocol").unwrap_or_default();
     match (mailbox, &endpoints.https) {
         (Mailbox::Exchange(Some(host)), _) => {

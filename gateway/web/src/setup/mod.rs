@@ -154,7 +154,7 @@ impl ClientSetup {
             (Format::Autoconfig, Mailbox::Here(address)) => autoconfig::respond(endpoints, Some(&address)),
             (Format::Profile, Mailbox::Here(address)) => profile::respond(endpoints, &address, request.key.as_deref()),
             (Format::Pox, mailbox) => autodiscover::pox(endpoints, &mailbox, request),
-            (Format::Json, mailbox) => autodiscover::json(endpoints, &mailbox, (&typed, request)),
+            (Format::Json, mailbox) => autodiscover::json(endpoints, &mailbox, &typed, request),
             (_, Mailbox::Exchange(_)) => {
                 Response::text(StatusCode::NOT_FOUND, "this mailbox is on Exchange: add an Exchange account")
             }

@@ -18,7 +18,8 @@ use securanet_gateway::{
         directory::DirectoryReply,
         dmarc_report::{DmarcCounts, REPORT_ROWS_MAX},
         outbound::Acceptance,
-        protection::{ProtectionAnswer, ProtectionCommand, ProtectionQuery},
+        protection::ProtectionCommand,
+        queries,
     },
     store::client::{StoreClient, request_id},
 };
@@ -110,19 +111,13 @@ impl Reporter {
     }
 
     async fn send_due(&self) -> Result<(), StoreError> {
-        let query = ProtectionQuery::DmarcReportsDue(clock::now());
-        let ProtectionAnswer::DmarcReportsDue(due) = self.client.query_protection(query, Freshness::Any).await? else {
-            return Ok(());
-        };
-        for (day, domain) in due {
+        for (day, domain) in self.client.read_as(queries::dmarc_reports_due(clock::now()), Freshness::Any).await? {
             if self.client.directory(ProtectionCommand::TakeDmarcReport(day, domain.clone()).into()).await?
                 != DirectoryReply::Done
             {
                 continue;
             }
-            let query = ProtectionQuery::DmarcReport(day, domain.clone());
-            if let ProtectionAnswer::DmarcReport(Some(report)) =
-                self.client.query_protection(query, Freshness::Now).await?
+            if let Some(report) = self.client.read(queries::dmarc_report(day, domain.clone())).await?
                 && let Ok(recipients) = self.recipients(&report.counts).await
             {
                 self.send(&report.counts, &recipients).await?;

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use securanet_gateway::{
     clock,
     model::{
-        Freshness, GroupId, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
-        screening::{ScreeningAnswer, ScreeningCommand, ScreeningQuery, ScreeningReply, Training},
+        Freshness, GroupId, StoreError, queries,
+        screening::{ScreeningCommand, ScreeningReply, Training},
     },
     store::{Content, client::StoreClient},
 };
@@ -35,8 +34,7 @@ pub(super) async fn run(client: &StoreClient, filters: &[Arc<Filter>]) {
 }
 
 async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filter>]) -> Result<(), StoreError> {
-    let due = client.query_screening(group, ScreeningQuery::TrainingDue(clock::now()), Freshness::Any).await?;
-    if due != ScreeningAnswer::TrainingDue(true) {
+    if !client.read_group(group, queries::training_due(clock::now()), Freshness::Any).await? {
         return Ok(());
     }
     let ScreeningReply::Taken(jobs) = client.screening(group, ScreeningCommand::TakeTraining).await? else {
@@ -55,8 +53,7 @@ async fn train(
     job: Training,
     filters: &[&Arc<Filter>],
 ) -> Result<(), StoreError> {
-    let DirectoryAnswer::Account(Some(account)) = client.look_up(DirectoryQuery::AccountById(job.account.id)).await?
-    else {
+    let Some(account) = client.read_nearby(queries::account_by_id(job.account.id)).await? else {
         return Ok(());
     };
     let content: Box<dyn Content> = match client.store().open(group, job.account, job.email).await {

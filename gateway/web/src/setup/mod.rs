@@ -15,12 +15,8 @@ use hyper::{Method, StatusCode};
 use securanet_gateway::{
     mail::name,
     model::{
-        Address, DomainName, Freshness, StoreError,
-        contacts::EXCHANGE_HOST,
-        directory::{DirectoryAnswer, DirectoryQuery},
-        limits::DIRECTORY_LAG_MILLIS,
-        policy::Scope,
-        source::RecipientRule,
+        Address, DomainName, Freshness, StoreError, contacts::EXCHANGE_HOST, limits::DIRECTORY_LAG_MILLIS,
+        policy::Scope, queries, source::RecipientRule,
     },
     store::{BoxFuture, client::StoreClient},
 };
@@ -118,9 +114,7 @@ impl ClientSetup {
         let sources = self.store.sources(near).await?;
         let domain = sources.iter().find_map(|source| source.exchange.second_names.get(address.domain()));
         let address = domain.and_then(|domain| Address::new(address.local(), domain.clone()).ok()).unwrap_or(address);
-        let DirectoryAnswer::Domain(Some(domain)) =
-            self.store.look_up(DirectoryQuery::Domain(address.domain().clone())).await?
-        else {
+        let Some(domain) = self.store.read_nearby(queries::domain(address.domain().clone())).await? else {
             return Ok(Mailbox::Foreign);
         };
         if !matches!(self.store.recipient_rule(&address, None, near).await?, RecipientRule::Elsewhere(..)) {

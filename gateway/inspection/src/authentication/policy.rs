@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 use securanet_gateway::model::{Address, dmarc_report::Disposition};
 
 use super::{records::Parser, tags};
@@ -92,7 +92,11 @@ impl Record {
             .map(|relation| ["none", "quarantine", "reject"][self.published(relation) as usize]);
         let [adkim, aspf] = [self.is_dkim_strict, self.is_spf_strict].map(|strict| if strict { 's' } else { 'r' });
         let escaped = |address: &Address| {
-            let escape = |c: char| if "%;,!".contains(c) { format!("%{:02X}", u32::from(c)) } else { c.to_string() };
+            // Not `utf8_percent_encode`, which would also encode an internationalised address.
+            let escape = |c: char| match u8::try_from(c) {
+                Ok(byte @ (b'%' | b';' | b',' | b'!')) => percent_encode_byte(byte).to_owned(),
+                _ => c.to_string(),
+            };
             format!("mailto:{}", address.to_string().chars().map(escape).collect::<String>())
         };
         let rua = addresses.iter().map(escaped).collect::<Vec<_>>().join(",");

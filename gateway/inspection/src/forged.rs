@@ -64,7 +64,8 @@ impl ForgedResults {
             if self.held.len() == HELD_BYTES_MAX {
                 self.decide(&mut output);
             }
-            (self.is_line_start, input) = (piece.ends_with(b"\n"), rest);
+            self.is_line_start = piece.ends_with(b"\n");
+            input = rest;
         }
         output.extend_from_slice(input);
         output

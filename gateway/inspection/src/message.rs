@@ -111,7 +111,8 @@ impl Collector {
         }
         let bytes_max = if self.permit.is_some() { HEADER_BYTES_MAX } else { SMALL_HEADER_BYTES };
         if size_bytes > bytes_max || self.lines == HEADER_LINES_MAX {
-            (self.is_too_large, self.hashers) = (true, Some(Vec::new()));
+            self.is_too_large = true;
+            self.hashers = Some(Vec::new());
             return;
         }
         self.header.extend_from_slice(received);

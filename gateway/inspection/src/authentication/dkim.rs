@@ -57,8 +57,10 @@ pub(super) fn prepare(
             return false;
         }
         // These extensions would need further queries.
-        (signature.r, signature.atps) = (false, None);
-        (signature.d, signature.s) = (to_a_label(&signature.d).into_owned(), to_a_label(&signature.s).into_owned());
+        signature.r = false;
+        signature.atps = None;
+        signature.d = to_a_label(&signature.d).into_owned();
+        signature.s = to_a_label(&signature.s).into_owned();
         // mail-auth panics if a signature has no entry here.
         parsed.body_hashes.push((signature.cb, HashAlgorithm::Sha256, signature.l, hash));
         true
@@ -123,7 +125,9 @@ pub(super) async fn verify(
     let own: Vec<_> = relaxed.dkim_headers.iter().map(|field| relax(&(field.name, field.value))).collect();
     relaxed.headers = fields.iter().map(|field| (&*field.name, &*field.value)).collect();
     for (field, own) in relaxed.dkim_headers.iter_mut().zip(&own) {
-        (field.name, field.value, field.header.ch) = (&own.name, &own.value, Canonicalization::Simple);
+        field.name = &own.name;
+        field.value = &own.value;
+        field.header.ch = Canonicalization::Simple;
     }
     [results(authenticator, &simple, &keys).await, results(authenticator, &relaxed, &keys).await].concat()
 }

@@ -43,7 +43,8 @@ pub(crate) struct Verifier(MessageAuthenticator);
 impl Verifier {
     pub(crate) fn new() -> Result<Self, String> {
         let mut options = ResolverOpts::default();
-        (options.use_hosts_file, options.cache_size) = (ResolveHosts::Never, 0);
+        options.use_hosts_file = ResolveHosts::Never;
+        options.cache_size = 0;
         let without_servers = ResolverConfig::from_name_servers(Vec::new());
         MessageAuthenticator::new(without_servers, options).map(Self).map_err(|error| error.to_string())
     }

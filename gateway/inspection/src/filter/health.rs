@@ -72,7 +72,8 @@ impl Filter {
             {
                 let mut state = self.health.state.lock();
                 self.set_outage(&mut state, tested.as_ref().err().map(Failure::to_string));
-                (state.failures, state.warnings[0]) = (0, tested.ok().flatten());
+                state.failures = 0;
+                state.warnings[0] = tested.ok().flatten();
             }
             drop(timeout(pause, self.health.went_down.notified()).await);
         }

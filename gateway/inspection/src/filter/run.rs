@@ -135,7 +135,8 @@ impl Run {
     /// Closes the connection; the next one repeats the stages.
     pub(super) fn pause(&mut self) {
         if self.open.take().is_some() {
-            (self.stages_sent, self.recipients_accepted) = (0, 0);
+            self.stages_sent = 0;
+            self.recipients_accepted = 0;
             self.late_refusals.clear();
         }
     }
@@ -171,7 +172,8 @@ impl Run {
     }
 
     pub(super) fn omit(&mut self) {
-        (self.open, self.is_omitted) = (None, self.is_open());
+        self.is_omitted = self.is_open();
+        self.open = None;
     }
 
     pub(super) fn take_requests(&mut self) -> Requests {

@@ -64,7 +64,8 @@ impl Requests {
             }
         }
         if let Err(failure) = self.body.get_or_insert_with(|| Held::new(transaction)).push(&repaired) {
-            (self.body, self.obstacle) = (None, Some(failure));
+            self.body = None;
+            self.obstacle = Some(failure);
         }
     }
 

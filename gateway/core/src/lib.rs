@@ -5,6 +5,10 @@
 //! Raft. They use the trait [`store::Store`]: [`store::remote`] reaches stores over the network, and a node that is a store
 //! itself provides its own implementation.
 
+// The shared test store, which `store` includes, refers to this crate by its name.
+#[cfg(test)]
+extern crate self as securanet_gateway;
+
 pub mod clock;
 mod compat;
 pub mod config;

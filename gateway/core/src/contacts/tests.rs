@@ -1,7 +1,5 @@
 //! Conversion of cards, searches, and copies of books against the engine.
 
-use std::sync::{Arc, atomic::Ordering};
-
 use securanet_model::{
     Command, Freshness, TenantId,
     contacts::{BookCommand, Condition, DEFAULT_BOOK},
@@ -74,14 +72,13 @@ fn needle_ignores_case_and_accents_and_knows_its_fields() {
 
 #[tokio::test]
 async fn copy_follows_pages_deletions_and_a_recovery() {
-    let shards = Arc::new(Shards::default());
+    let shards = Shards::interleaving(Level::NEWEST);
     let place = shards.add_account(1, 1, Quota::default());
-    shards.apply(place.group, vec![Command::RaiseLevel(Level::FIFTH)]);
     let (books, owner) =
         (AddressBooks::new(StoreClient::new(shards.clone())), BookOwner::Account(place, TenantId::new(1)));
     let open = async || {
         let cards = books.open(owner, DEFAULT_BOOK, Freshness::Now).await.unwrap().entries().count();
-        (cards, shards.queries.swap(0, Ordering::Relaxed))
+        (cards, shards.take_queries().len())
     };
     assert_eq!(open().await, (0, 1));
     let mut commands = Vec::new();

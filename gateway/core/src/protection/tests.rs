@@ -4,14 +4,13 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
 };
 
 use securanet_model::{
-    AccountId, Command, DomainName, GroupId, UnixMillis,
-    directory::DirectoryCommand,
+    AccountId, DomainName, StoreError, UnixMillis,
     level::Level,
     protection::{Counter, Window},
 };
@@ -23,7 +22,7 @@ use super::{
 };
 use crate::{
     clock,
-    store::{client::StoreClient, test_shards::Shards},
+    store::{client::StoreClient, test_shards::Shards, test_store::Call},
 };
 
 #[test]
@@ -50,10 +49,13 @@ fn gateways_together_exceed_a_limit_by_a_tenth_at_most() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_majority_each_gateway_counts_alone_and_all_agree_afterwards() {
-    let (shards, counter) = (Arc::new(Shards::default()), Counter::Failures(AccountId::new(1)));
-    let initialise =
-        DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 2 };
-    shards.apply(GroupId::DIRECTORY, vec![Command::RaiseLevel(Level::NEWEST), Command::Directory(initialise)]);
+    let (shards, counter) = (Shards::interleaving(Level::NEWEST), Counter::Failures(AccountId::new(1)));
+    let lacks_majority = Arc::new(AtomicBool::new(false));
+    let own = lacks_majority.clone();
+    shards.fail(move |call| {
+        let fails = matches!(call, Call::Execute(_)) && own.load(Ordering::Relaxed);
+        fails.then(|| StoreError::Unavailable("no majority".to_owned()))
+    });
     let gateway = |name| Protection::new(StoreClient::new(shards.clone()), DomainName::parse(name).unwrap());
     let (gateways, mut positions) = (["a.example", "b.example"].map(gateway), <[Position; 2]>::default());
     let mut shared_sums = async || {
@@ -69,13 +71,13 @@ async fn without_a_majority_each_gateway_counts_alone_and_all_agree_afterwards()
     };
     count(0, 4).await;
     assert_eq!(shared_sums().await, [4, 4]);
-    shards.lacks_majority.store(true, Ordering::Relaxed);
+    lacks_majority.store(true, Ordering::Relaxed);
     count(0, 1).await;
     assert_eq!(shared_sums().await, [5, 4]);
     count(0, 20).await;
     count(1, 20).await;
     assert_eq!(shared_sums().await, [10, 10], "each stops at the limit");
-    shards.lacks_majority.store(false, Ordering::Relaxed);
+    lacks_majority.store(false, Ordering::Relaxed);
     assert_eq!(shared_sums().await, [16, 16], "no count is lost or doubled");
 }
 
@@ -90,7 +92,7 @@ impl Wake for Wakeups {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_client_is_woken_only_by_its_own_counter() {
-    let client = StoreClient::new(Arc::new(Shards::default()));
+    let client = StoreClient::new(Shards::interleaving(Level::NEWEST));
     let gateway = Protection::new(client, DomainName::parse("a.example").unwrap());
     let reserve = |account| gateway.reserve(Counter::Failures(AccountId::new(account)), 1);
     let (first, wakeups) = (reserve(1).await.unwrap(), Arc::new(Wakeups::default()));

@@ -10,6 +10,11 @@ pub(crate) mod session_index;
 pub mod steps;
 #[cfg(test)]
 pub(crate) mod test_shards;
+// As a dependency, `securanet-test-store` would implement the trait of a second copy of this crate.
+#[cfg(test)]
+#[path = "../../../../tests/store/src/store/mod.rs"]
+#[allow(dead_code, unreachable_pub, unused_imports, reason = "other crates use the rest")]
+pub(crate) mod test_store;
 
 use std::{future::Future, ops::Range, pin::Pin, sync::Arc};
 

@@ -1,11 +1,10 @@
 //! Tests that the cards follow the directory without reading all of it.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use securanet_model::{
-    Command,
+    Command, Query,
     contacts::COMPANY_BOOK,
-    directory::{DirectoryCommand as C, List},
+    directory::{DirectoryCommand as C, DirectoryQuery, List},
+    source::SourceQuery,
 };
 
 use super::*;
@@ -18,9 +17,16 @@ async fn texts(books: &AddressBooks, book: &str) -> Vec<String> {
     texts
 }
 
+/// Number of queries for pages of all accounts and lists.
+fn count_scans(shards: &Shards) -> u64 {
+    shards.count_queries(|queried| {
+        matches!(queried.query, Query::Directory(DirectoryQuery::Source(SourceQuery::Local(_))))
+    })
+}
+
 #[tokio::test]
 async fn changes_give_the_cards_of_a_complete_run_without_one() {
-    let (shards, accounts) = Shards::with_directory(Level::SEVENTH, 3);
+    let (shards, accounts) = Shards::with_directory(Level::NEWEST, 3);
     let books = AddressBooks::new(StoreClient::new(shards.clone()));
     let mut progress = run(&books, None).await.unwrap();
     let (first, second) = (accounts[0].id, accounts[1].id);
@@ -45,10 +51,10 @@ async fn changes_give_the_cards_of_a_complete_run_without_one() {
         Command::Directory(C::DeleteAccount { account: second }),
     ];
     for command in commands {
-        let (before, scans) = (texts(&books, COMPANY_BOOK).await, shards.scans.load(Relaxed));
+        let (before, scans) = (texts(&books, COMPANY_BOOK).await, count_scans(&shards));
         shards.apply(GroupId::DIRECTORY, vec![command.clone()]);
         progress = run(&books, progress).await.unwrap();
-        assert_eq!(shards.scans.load(Relaxed), scans, "{command:?}");
+        assert_eq!(count_scans(&shards), scans, "{command:?}");
         let after = texts(&books, COMPANY_BOOK).await;
         assert_ne!(after, before, "{command:?}");
         update_all(&books).await.unwrap();

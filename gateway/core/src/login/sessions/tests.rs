@@ -1,10 +1,8 @@
 //! Tests of open sessions with the real engine, and the number of queries that a sweep takes.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use futures::FutureExt;
 use securanet_model::{
-    Command,
+    Command, Freshness,
     changes::{APP_PASSWORDS_POLICY, CHANGES_MAX, Cursor},
     directory::DirectoryCommand,
     level::Level,
@@ -51,10 +49,10 @@ impl Gateway {
     }
 
     async fn sweep_as(&mut self, number: SweepNumber) -> u64 {
-        let (client, before) = (&StoreClient::new(self.shards.clone()), self.shards.queries.load(Relaxed));
+        let (client, before) = (&StoreClient::new(self.shards.clone()), self.shards.count_queries(|_| true));
         let sweep = Sweep { client, logins: &self.logins, credential_cache: &CredentialCache::default(), number };
         self.cursor = sweep.run(self.cursor).await;
-        self.shards.queries.load(Relaxed) - before
+        self.shards.count_queries(|_| true) - before
     }
 
     fn ended(&self) -> Vec<usize> {
@@ -64,7 +62,7 @@ impl Gateway {
 
 #[tokio::test]
 async fn sweep_of_2000_accounts_takes_at_most_two_queries() {
-    let mut gateway = Gateway::new(Level::SEVENTH, 2000, Proof::AppPassword);
+    let mut gateway = Gateway::new(Level::NEWEST, 2000, Proof::AppPassword);
     gateway.change_password(1999);
     assert_eq!((gateway.sweep().await, gateway.ended()), (2, vec![1999]), "without a cursor");
     gateway.change_password(7);
@@ -78,7 +76,7 @@ async fn sweep_of_2000_accounts_takes_at_most_two_queries() {
 
 #[tokio::test]
 async fn change_that_left_the_table_still_ends_its_session() {
-    let mut gateway = Gateway::new(Level::SEVENTH, 3, Proof::Password);
+    let mut gateway = Gateway::new(Level::NEWEST, 3, Proof::Password);
     gateway.sweep().await;
     gateway.change_password(0);
     (0..CHANGES_MAX).for_each(|_| gateway.change_password(1));
@@ -90,7 +88,7 @@ async fn change_that_left_the_table_still_ends_its_session() {
 
 #[tokio::test]
 async fn login_that_is_registered_after_its_change_was_read_ends() {
-    let mut gateway = Gateway::new(Level::SEVENTH, 1, Proof::Password);
+    let mut gateway = Gateway::new(Level::NEWEST, 1, Proof::Password);
     gateway.sweep().await;
     gateway.change_password(0);
     gateway.sweep().await;
@@ -101,7 +99,7 @@ async fn login_that_is_registered_after_its_change_was_read_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn login_from_a_stale_replica_ends_without_another_change() {
-    let gateway = Gateway::new(Level::SEVENTH, 1, Proof::Password);
+    let gateway = Gateway::new(Level::NEWEST, 1, Proof::Password);
     let (client, cache) = (StoreClient::new(gateway.shards.clone()), Arc::<CredentialCache>::default());
     let (changes, receiver) = watch::channel(0);
     tokio::spawn(super::watch(client, receiver, gateway.logins.clone(), Arc::downgrade(&cache)));
@@ -110,14 +108,14 @@ async fn login_from_a_stale_replica_ends_without_another_change() {
     gateway.sessions[0].ended().await;
     let stale = gateway.logins.open(&gateway.accounts[0], Proof::Password, 1).unwrap();
     tokio::time::timeout(2 * EXPIRY_PERIOD, stale.ended()).await.unwrap();
-    let queries = gateway.shards.queries.load(Relaxed);
+    let queries = gateway.shards.count_queries(|_| true);
     tokio::time::sleep(10 * EXPIRY_PERIOD).await;
-    assert!(gateway.shards.queries.load(Relaxed) <= queries + 1, "an idle gateway sends no queries");
+    assert!(gateway.shards.count_queries(|_| true) <= queries + 1, "an idle gateway sends no queries");
 }
 
 #[tokio::test]
 async fn login_is_not_ended_by_a_sweep_that_began_before_it() {
-    let mut gateway = Gateway::new(Level::SEVENTH, 1, Proof::Password);
+    let mut gateway = Gateway::new(Level::NEWEST, 1, Proof::Password);
     let number = gateway.logins.begin_sweep(0);
     let newer = Account { credential_version: 2, ..gateway.accounts[0].clone() };
     gateway.sessions.push(gateway.logins.open(&newer, Proof::Password, 0).unwrap());
@@ -127,7 +125,7 @@ async fn login_is_not_ended_by_a_sweep_that_began_before_it() {
 
 #[tokio::test]
 async fn new_session_does_not_join_those_that_a_policy_has_ended() {
-    let mut gateway = Gateway::new(Level::SEVENTH, 1, Proof::AppPassword);
+    let mut gateway = Gateway::new(Level::NEWEST, 1, Proof::AppPassword);
     gateway.allow_app_passwords(Scope::Cluster, false);
     gateway.sweep().await;
     gateway.allow_app_passwords(Scope::Cluster, true);
@@ -138,16 +136,19 @@ async fn new_session_does_not_join_those_that_a_policy_has_ended() {
 
 #[tokio::test]
 async fn sweep_below_the_level_takes_one_read_index() {
-    let mut gateway = Gateway::new(Level::SIXTH, 60, Proof::AppPassword);
+    let mut gateway = Gateway::new(Level::PROTECTION, 60, Proof::AppPassword);
     gateway.change_password(3);
     gateway.allow_app_passwords(Scope::Account(gateway.accounts[4].id), false);
     gateway.sweep().await;
-    assert_eq!((gateway.shards.read_indexes.load(Relaxed), gateway.ended()), (1, vec![3, 4]));
+    assert_eq!(
+        (gateway.shards.count_queries(|queried| queried.freshness == Freshness::Now), gateway.ended()),
+        (1, vec![3, 4])
+    );
 }
 
 #[test]
 fn account_with_too_many_sessions_gets_another_when_one_ends() {
-    let Gateway { accounts, logins, .. } = &Gateway::new(Level::SEVENTH, 2, Proof::Password);
+    let Gateway { accounts, logins, .. } = &Gateway::new(Level::NEWEST, 2, Proof::Password);
     let open = |at: usize| logins.open(&accounts[at], Proof::Password, 0);
     let mut sessions: Vec<_> = (1..SESSIONS_MAX).map(|_| open(0).unwrap()).collect();
     assert!(open(0).is_none() && open(0).is_none());

@@ -2,6 +2,7 @@
 
 use aws_lc_rs::{hmac, pbkdf2};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use securanet_model::directory::Alias;
 
 use super::*;
 
@@ -26,9 +27,7 @@ async fn rfc_4616_section_2_acting_as_other_user_is_refused() {
 #[tokio::test]
 async fn account_can_act_as_itself_in_any_spelling() {
     let directory = Directory::new();
-    let mut other = ann();
-    other.account.address = Address::parse("\" ann\"@example.org").unwrap();
-    directory.by_name.lock().insert(" ann@example.org".to_owned(), other);
+    directory.store.create_account("\" ann\"@example.org", Some(verifiers()));
     let authenticator = authenticator(&directory);
     for (message, allowed) in [
         ("ANN@example.org \0ann@example.org\0sesame", true),
@@ -156,7 +155,8 @@ async fn name_with_and_without_domain_has_same_salt() {
 #[tokio::test]
 async fn alias_has_stable_salt_like_unknown_user() {
     let directory = Directory::new();
-    directory.by_name.lock().insert("info@example.org".to_owned(), ann());
+    let info = Alias { address: Address::parse("info@example.org").unwrap(), target: directory.ann.address.clone() };
+    directory.store.change_directory(DirectoryCommand::CreateAlias(info));
     let (one, other) = (authenticator(&directory), authenticator(&directory));
     let alias = salt(&one, "info@example.org").await;
     assert_eq!(alias, salt(&one, "Info@EXAMPLE.org").await);
@@ -187,15 +187,8 @@ async fn unknown_user_has_stable_salt() {
 #[tokio::test]
 async fn policy_without_scram_ignores_existing_verifiers() {
     let directory = Directory::new();
-    let without = Directory {
-        by_name: Mutex::new(directory.by_name.lock().clone()),
-        changes: watch::Sender::new(1),
-        stale: Mutex::default(),
-        queries: AtomicUsize::new(0),
-        scram_allowed: false,
-        app_passwords_allowed: AtomicBool::new(true),
-    };
-    let authenticator = authenticator(&Arc::new(without));
+    directory.store.set_policy("login.scram", "false");
+    let authenticator = authenticator(&directory);
     let outcome = scram(&authenticator, private(), "ann@example.org", "sesame", None).await;
     assert_eq!(outcome, Err(LoginError::Refused));
 }
@@ -218,7 +211,7 @@ async fn change_between_lookup_and_login_is_detected() {
     let authenticator = authenticator(&directory);
     let mut exchange = authenticator.start(Mechanism::ScramSha256, private());
     let server_first = challenge(exchange.step(b"n,,n=ann@example.org,r=abc").await);
-    directory.change(|ann| ann.account.credential_version = 2);
+    directory.set_password(Some(verifiers()));
     tokio::time::sleep(Duration::from_millis(400)).await;
     let last = scram_final(&server_first, "n=ann@example.org,r=abc", b"n,,", "sesame");
     challenge(exchange.step(&last).await);

@@ -1,5 +1,7 @@
 //! Tests of password logins: cost, errors, and when sessions end.
 
+use securanet_model::{AppPasswordId, Freshness, changes::APP_PASSWORDS_POLICY, directory::DirectoryReply};
+
 use super::*;
 
 #[tokio::test]
@@ -14,10 +16,23 @@ async fn correct_password_is_accepted_and_wrong_one_refused() {
 
 /// Adds an account of an earlier release, whose name would be normalised now.
 fn add(directory: &Directory, name: &str, id: u64) {
-    let mut credentials = ann();
-    credentials.account.id = AccountId::new(id);
-    credentials.account.address = Address::parse(name).unwrap();
-    directory.by_name.lock().insert(credentials.account.address.canonical(), credentials);
+    directory.store.create_account_with_id(id, name, Some(verifiers()));
+}
+
+fn add_app_password(directory: &Directory, app: &NewAppPassword) -> AppPasswordId {
+    let verifiers = app.verifiers.clone();
+    let add = DirectoryCommand::AddAppPassword { account: directory.ann.id, label: "phone".to_owned(), verifiers };
+    match directory.store.change_directory(add) {
+        DirectoryReply::AppPassword(id) => id,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Lets another cluster answer the queries that accept the nearest replica.
+fn make_stale(directory: &Directory, stale: Arc<TestStore>) {
+    directory.store.script_answers(move |queried| {
+        (queried.freshness != Freshness::Now).then(|| stale.answer(queried.group, &queried.query))
+    });
 }
 
 #[tokio::test]
@@ -68,9 +83,9 @@ async fn unknown_user_costs_same_as_wrong_password() {
         ("ann@example.org", "a bell \u{7}"),
         ("ann@example.org ", "wrong"),
     ] {
-        let before = (authenticator.hasher().runs(), directory.queries.load(Ordering::SeqCst));
+        let before = (authenticator.hasher().runs(), directory.store.records().queries.len());
         assert_eq!(password(&authenticator, user, typed).await, Err(LoginError::Refused));
-        let after = (authenticator.hasher().runs(), directory.queries.load(Ordering::SeqCst));
+        let after = (authenticator.hasher().runs(), directory.store.records().queries.len());
         costs.push((after.0 - before.0, after.1 - before.1));
     }
     assert_eq!(costs, [(1, 2); 6], "(argon2id computations, directory queries)");
@@ -79,7 +94,7 @@ async fn unknown_user_costs_same_as_wrong_password() {
 #[tokio::test]
 async fn account_without_password_refuses_at_same_cost() {
     let directory = Directory::new();
-    directory.change(|ann| ann.password = None);
+    directory.set_password(None);
     let authenticator = authenticator(&directory);
     assert_eq!(password(&authenticator, "ann@example.org", "sesame").await, Err(LoginError::Refused));
     assert_eq!(authenticator.hasher().runs(), 1);
@@ -129,10 +144,7 @@ async fn new_password_clears_cache_and_ends_sessions_within_a_second() {
     let login = authenticator.password("ann@example.org", b"sesame", PEER).await.unwrap();
     assert_eq!(authenticator.credential_cache().accounts(), [AccountId::new(7)]);
     assert!(tokio::time::timeout(Duration::from_millis(200), login.ended()).await.is_err());
-    directory.change(|ann| {
-        ann.password = Some(make_verifiers("open", false).unwrap());
-        ann.account.credential_version = 2;
-    });
+    directory.set_password(Some(make_verifiers("open", false).unwrap()));
     assert_eq!(password(&authenticator, "ann@example.org", "sesame").await, Err(LoginError::Refused));
     let began = Instant::now();
     login.ended().await;
@@ -150,22 +162,28 @@ async fn only_suspension_and_deletion_end_sessions() {
     let directory = Directory::new();
     let authenticator = authenticator(&directory);
     let login = authenticator.password("ann@example.org", b"sesame", PEER).await.unwrap();
-    directory.change(|ann| ann.account.display_name = "Anna".to_owned());
+    let account = directory.ann.id;
+    let display_name = Some("Anna".to_owned());
+    directory.store.change_directory(DirectoryCommand::UpdateAccount {
+        account,
+        display_name,
+        status: None,
+        quota: None,
+    });
     assert!(tokio::time::timeout(Duration::from_millis(400), login.ended()).await.is_err());
-    directory.change(|ann| ann.account.status = AccountStatus::Suspended);
+    directory.set_status(AccountStatus::Suspended);
     tokio::time::timeout(Duration::from_secs(1), login.ended()).await.unwrap();
 
-    directory.change(|ann| ann.account.status = AccountStatus::Active);
+    directory.set_status(AccountStatus::Active);
     let login = authenticator.password("ann@example.org", b"sesame", PEER).await.unwrap();
-    directory.by_name.lock().clear();
-    directory.change(|_| ());
+    directory.store.change_directory(DirectoryCommand::DeleteAccount { account });
     tokio::time::timeout(Duration::from_secs(1), login.ended()).await.unwrap();
 }
 
 #[tokio::test]
 async fn suspension_is_revealed_only_after_correct_password() {
     let directory = Directory::new();
-    directory.change(|ann| ann.account.status = AccountStatus::Suspended);
+    directory.set_status(AccountStatus::Suspended);
     let authenticator = authenticator(&directory);
     assert_eq!(password(&authenticator, "ann@example.org", "wrong").await, Err(LoginError::Refused));
     assert_eq!(password(&authenticator, "ann@example.org", "sesame").await, Err(LoginError::Disabled));
@@ -175,15 +193,7 @@ async fn suspension_is_revealed_only_after_correct_password() {
 async fn app_password_costs_one_computation() {
     let directory = Directory::new();
     let apps: Vec<_> = (0..3).map(|_| make_app_password().unwrap()).collect();
-    directory.change(|ann| {
-        let stored = |(id, app): (usize, &NewAppPassword)| AppPassword {
-            id: AppPasswordId::new(u32::try_from(id).unwrap()),
-            label: "phone".to_owned(),
-            created: UnixMillis::new(0),
-            verifiers: app.verifiers.clone(),
-        };
-        ann.app_passwords = apps.iter().enumerate().map(stored).collect();
-    });
+    let ids: Vec<_> = apps.iter().map(|app| add_app_password(&directory, app)).collect();
     let authenticator = authenticator(&directory);
     let typed = apps[2].password.expose().to_uppercase();
     assert_eq!(password(&authenticator, "ann@example.org", &typed).await, Ok(AccountId::new(7)));
@@ -194,10 +204,7 @@ async fn app_password_costs_one_computation() {
         assert_eq!(password(&authenticator, "ann@example.org", wrong).await, Err(LoginError::Refused));
         assert_eq!(authenticator.hasher().runs() - before, 1);
     }
-    directory.change(|ann| {
-        ann.app_passwords.pop();
-        ann.account.credential_version += 1;
-    });
+    directory.store.change_directory(DirectoryCommand::RemoveAppPassword { account: directory.ann.id, id: ids[2] });
     assert_eq!(password(&authenticator, "ann@example.org", &typed).await, Err(LoginError::Refused));
 }
 
@@ -205,28 +212,22 @@ async fn app_password_costs_one_computation() {
 async fn policy_against_app_passwords_ends_only_their_sessions() {
     let directory = Directory::new();
     let app = make_app_password().unwrap();
-    directory.change(|ann| {
-        let (id, label) = (AppPasswordId::new(1), "phone".to_owned());
-        ann.app_passwords =
-            vec![AppPassword { id, label, created: UnixMillis::new(0), verifiers: app.verifiers.clone() }];
-    });
+    add_app_password(&directory, &app);
     let authenticator = authenticator(&directory);
     let typed = app.password.expose().as_bytes();
     let phone = authenticator.password("ann@example.org", typed, PEER).await.unwrap();
     let desktop = authenticator.password("ann@example.org", b"sesame", PEER).await.unwrap();
-    directory.change(|_| ());
+    directory.store.set_policy(APP_PASSWORDS_POLICY, "true");
     assert!(tokio::time::timeout(Duration::from_millis(400), phone.ended()).await.is_err(), "it is still allowed");
 
     // The credential version does not change.
-    directory.app_passwords_allowed.store(false, Ordering::SeqCst);
-    directory.change(|_| ());
+    directory.store.set_policy(APP_PASSWORDS_POLICY, "false");
     tokio::time::timeout(Duration::from_secs(1), phone.ended()).await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(400), desktop.ended()).await.is_err());
     let again = authenticator.password("ann@example.org", typed, PEER).await;
     assert_eq!(refused(again), LoginError::Refused, "the cached verification is not used");
 
-    directory.app_passwords_allowed.store(true, Ordering::SeqCst);
-    directory.change(|_| ());
+    directory.store.set_policy(APP_PASSWORDS_POLICY, "true");
     assert!(authenticator.password("ann@example.org", typed, PEER).await.is_ok());
 }
 
@@ -271,15 +272,11 @@ async fn above_limit_only_known_clients_can_log_in() {
 async fn new_password_is_accepted_despite_stale_replica() {
     let directory = Directory::new();
     let authenticator = authenticator(&directory);
-    let before = directory.by_name.lock().clone();
-    directory.change(|credentials| {
-        credentials.account.credential_version += 1;
-        credentials.password = Some(make_verifiers("open", true).unwrap());
-    });
-    *directory.stale.lock() = Some(before);
+    directory.set_password(Some(make_verifiers("open", true).unwrap()));
+    make_stale(&directory, Directory::new().store);
     assert_eq!(password(&authenticator, "ann@example.org", "open").await, Ok(AccountId::new(7)));
     assert_eq!(password(&authenticator, "ann@example.org", "neither").await, Err(LoginError::Refused));
     // Neither does it have the account.
-    *directory.stale.lock() = Some(HashMap::new());
+    make_stale(&directory, Arc::new(TestStore::new()));
     assert_eq!(password(&authenticator, "ann@example.org", "open").await, Ok(AccountId::new(7)));
 }

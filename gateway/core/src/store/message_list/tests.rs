@@ -1,12 +1,13 @@
 //! Cached lists compared with the engine's rows, and the queries that they cost.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use proptest::{collection::vec, prelude::*};
 use securanet_model::{
     Answer, Command, Flags, MailboxName, Query, Reply,
-    account::{AccountAnswer, AccountCommand, AccountQuery, AppendMessage, FlagChange, UidSet},
+    account::{AccountAnswer, AccountCommand, AccountQuery, AppendMessage, FlagChange, PageQuery, UidSet},
     directory::Quota,
+    level::Level,
     request::Recover,
 };
 
@@ -49,7 +50,7 @@ fn uids(first: u32, last: u32) -> UidSet {
 impl Fixture {
     /// Three mailboxes with this many messages each.
     fn new(messages: usize, size_bytes_max: usize) -> Self {
-        let shards = Arc::new(Shards::default());
+        let shards = Shards::interleaving(Level::NEWEST);
         let (client, place) = (StoreClient::new(shards.clone()), shards.add_account(1, 1, Quota::default()));
         let fixture = Self { shards, client, place, lists: Arc::new(MessageLists::new(size_bytes_max)) };
         for mailbox in 0..NAMES.len() {
@@ -130,7 +131,9 @@ impl Fixture {
     }
 
     fn costs(&self) -> (u64, u64) {
-        (self.shards.queries.swap(0, Ordering::Relaxed), self.shards.pages.swap(0, Ordering::Relaxed))
+        let queries = self.shards.take_queries();
+        let is_page = |query: &Query| matches!(query, Query::Account(_, AccountQuery::Page(PageQuery::States { .. })));
+        (queries.len() as u64, queries.iter().filter(|queried| is_page(&queried.query)).count() as u64)
     }
 
     /// What a session does that has the mailbox selected since this row.

@@ -1,128 +1,30 @@
 //! Lookups in a directory with a few addresses, one of which is the catch-all of its domain.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::sync::Arc;
 
-use securanet_model::{
-    AccountId, Answer, DomainId, DomainName, EmailId, Epoch, Execute, GroupId, Query, TenantId, UnixMillis,
-    account::AccountRef,
-    directory::{Account, AccountStatus, Destinations, Domain, LocalRecipient, Quota},
-    request::Topic,
-};
-use tokio::sync::watch;
+use securanet_model::{AccountId, DomainName, directory::DirectoryCommand};
 
 use super::*;
-use crate::store::{Answered, BoxFuture, Content, ContentSink, Executed, Store};
-
-/// Accounts by canonical address.
-struct Directory {
-    accounts: BTreeMap<String, u64>,
-    catch_all: Option<Address>,
-    queries: AtomicUsize,
-}
+use crate::store::test_store::TestStore;
 
 fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
 }
 
 /// Accounts 1, 2 ... with these addresses; the catch-all is one of them.
-fn client(accounts: &[&str], catch_all: Option<&str>) -> (StoreClient, Arc<Directory>) {
-    let accounts = (1..).zip(accounts).map(|(id, text)| (address(text).canonical(), id)).collect();
-    let directory = Directory { accounts, catch_all: catch_all.map(address), queries: AtomicUsize::new(0) };
-    let directory = Arc::new(directory);
-    (StoreClient::new(directory.clone()), directory)
-}
-
-impl Directory {
-    fn find(&self, address: &Address) -> Option<u64> {
-        let base = address.local_canonical().split('+').next().map(|base| format!("{base}@{}", address.domain()));
-        self.accounts.get(&address.canonical()).or_else(|| self.accounts.get(&base?)).copied()
+fn client(accounts: &[&str], catch_all: Option<&str>) -> (StoreClient, Arc<TestStore>) {
+    let store = Arc::new(TestStore::new());
+    store.create_domain("example.org");
+    for account in accounts {
+        store.create_account(account, None);
     }
-
-    fn answer(&self, query: &DirectoryQuery) -> DirectoryAnswer {
-        let domain = DomainName::parse("example.org").unwrap();
-        match query {
-            DirectoryQuery::Resolve(wanted) if *wanted.domain() != domain => {
-                DirectoryAnswer::Resolution(Resolution::Foreign)
-            }
-            DirectoryQuery::Resolve(wanted) => {
-                let caught = || self.find(self.catch_all.as_ref()?);
-                let found = self.find(wanted).or_else(caught);
-                DirectoryAnswer::Resolution(found.map_or(Resolution::Unknown, |id| Resolution::Local(destination(id))))
-            }
-            DirectoryQuery::AccountByAddress(wanted) => DirectoryAnswer::Account(self.find(wanted).map(account)),
-            DirectoryQuery::SenderPermission(account, wanted) => {
-                let own = self.find(wanted) == Some(account.get());
-                DirectoryAnswer::SenderPermission(if own { SenderPermission::Own } else { SenderPermission::Refused })
-            }
-            DirectoryQuery::Domain(_) => {
-                let (id, tenant) = (DomainId::new(1), TenantId::new(1));
-                let catch_all = self.catch_all.clone();
-                DirectoryAnswer::Domain(Some(Domain { id, tenant, name: domain, catch_all, quota: Quota::default() }))
-            }
-            other => panic!("unexpected query {other:?}"),
-        }
-    }
-}
-
-fn account(id: u64) -> Account {
-    Account {
-        id: AccountId::new(id),
-        tenant: TenantId::new(1),
-        domain: DomainId::new(1),
-        address: address("main@example.org"),
-        display_name: String::new(),
-        status: AccountStatus::Active,
-        quota: Quota::default(),
-        group: GroupId::new(1),
-        epoch: Epoch::new(0),
-        credential_version: 1,
-        created: UnixMillis::new(0),
-    }
-}
-
-fn destination(id: u64) -> Destinations {
-    let Account { tenant, domain, group, epoch, address, .. } = account(id);
-    let account = AccountId::new(id);
-    let (folder, list_owner) = (None, None);
-    vec![LocalRecipient { account, tenant, domain, group, epoch, address, folder, list_owner }].into()
-}
-
-impl Store for Directory {
-    fn execute(&self, _: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        Box::pin(async { Err(StoreError::Internal("a lookup changes nothing".to_owned())) })
-    }
-
-    fn query(&self, _: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        self.queries.fetch_add(1, Ordering::SeqCst);
-        let Query::Directory(query) = query else { panic!("unexpected query") };
-        Box::pin(async move { Ok(Answered { answer: Answer::Directory(self.answer(&query)), index: 0 }) })
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        watch::channel(0).1
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
+    let name = DomainName::parse("example.org").unwrap();
+    store.change_directory(DirectoryCommand::UpdateDomain {
+        name,
+        catch_all: Some(catch_all.map(address)),
+        quota: None,
+    });
+    (store.client(), store)
 }
 
 async fn resolved(client: &StoreClient, text: &str) -> Option<u64> {
@@ -161,9 +63,9 @@ async fn exact_name_takes_precedence_over_normalised_one() {
 async fn ordinary_name_is_looked_up_once() {
     let (client, directory) = client(&["ann@example.org", "rené@example.org"], Some("ann@example.org"));
     for typed in ["ann@example.org", "ANN+x@example.org", "nobody@example.org", "rené@example.org"] {
-        let before = directory.queries.load(Ordering::SeqCst);
+        let before = directory.records().queries.len();
         resolved(&client, typed).await;
-        assert_eq!(directory.queries.load(Ordering::SeqCst) - before, 1, "{typed}");
+        assert_eq!(directory.records().queries.len() - before, 1, "{typed}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the API over HTTP with a fake store and node: statuses, bodies and the commands sent to the store. The
+//! Tests of the API over HTTP with a scripted store and a fake node: statuses, bodies and the commands sent to the store. The
 //! effects of these commands are tested in the crates of the store.
 
 mod access;
@@ -17,7 +17,6 @@ mod sending;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    ops::Range,
     sync::{Arc, Mutex},
 };
 
@@ -30,15 +29,15 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use securanet_gateway::{
     model::{
-        Address, Answer, Command, DomainId, DomainName, EmailId, Epoch, Execute, Freshness, GroupId, Query, Reply,
-        StoreError, TenantId, UnixMillis,
-        account::{AccountAnswer, AccountQuery, AccountRef, QuotaUsage},
-        content::{Ingested, NewMessage, Sealed},
+        Address, Answer, Command, DomainId, DomainName, EmailId, Epoch, Execute, GroupId, Query, Reply, StoreError,
+        TenantId, UnixMillis,
+        account::{AccountAnswer, AccountQuery, AccountRef, MessageContent, QuotaUsage},
+        content::Sealed,
         directory::{Account, AccountStatus, DirectoryAnswer, DirectoryQuery, DirectoryReply, Domain, Quota},
-        request::Topic,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
+    store::BoxFuture,
 };
+use securanet_test_store::{Call, TestStore};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tower::ServiceExt;
@@ -47,48 +46,58 @@ use crate::{Hosts, Node, NodeStatus, Peer, ScrubReport, Token, router_for};
 
 const SECRET: &str = "correct-horse-battery";
 
-type Answering = dyn Fn(GroupId, &Query) -> Result<Answer, StoreError> + Send + Sync;
-type Replying = dyn Fn(GroupId, &Command) -> Result<Reply, StoreError> + Send + Sync;
+/// Maximum message size of the store.
+const LIMIT_BYTES: usize = 1_000_000;
 
-/// A store with one account, `ann@example.org`; tests can override its replies.
-struct FakeStore {
-    answers: Box<Answering>,
-    replies: Box<Replying>,
-    /// Received commands, in order.
-    commands: Mutex<Vec<(GroupId, Command)>>,
-    /// Content that was written to sinks and is read from messages.
-    content: Arc<Mutex<Vec<u8>>>,
-}
+/// The test store with scripted responses for one account, `ann@example.org`; tests can override them.
+struct FakeStore(TestStore);
 
 impl FakeStore {
     fn new() -> Self {
-        Self {
-            answers: Box::new(|_, query| Ok(answer(query))),
-            replies: Box::new(|_, command| Ok(reply(command))),
-            commands: Mutex::default(),
-            content: Arc::default(),
-        }
+        let store = TestStore::new();
+        store.script_answers(|queried| answer(&queried.query));
+        store.script_replies(|_, command| reply(command));
+        store.fail(|call| match call {
+            Call::Write { put, .. } if put.content.len() > LIMIT_BYTES => {
+                Some(StoreError::TooLarge { limit_bytes: LIMIT_BYTES as u64 })
+            }
+            _ => None,
+        });
+        Self(store)
     }
 
-    /// Overrides the replies to some queries.
-    fn answering(mut self, own: impl Fn(&Query) -> Option<Answer> + Send + Sync + 'static) -> Self {
-        self.answers = Box::new(move |_, query| Ok(own(query).unwrap_or_else(|| answer(query))));
+    /// Overrides the answers to some queries.
+    fn answering(self, own: impl Fn(&Query) -> Option<Answer> + Send + Sync + 'static) -> Self {
+        self.0.script_answers(move |queried| own(&queried.query));
         self
     }
 
-    fn replying(mut self, own: impl Fn(&Command) -> Option<Reply> + Send + Sync + 'static) -> Self {
-        self.replies = Box::new(move |_, command| Ok(own(command).unwrap_or_else(|| reply(command))));
+    /// Overrides the replies to some commands.
+    fn replying(self, own: impl Fn(&Command) -> Option<Reply> + Send + Sync + 'static) -> Self {
+        self.0.script_replies(move |_, command| own(command));
         self
     }
 
-    /// Fails every request.
+    /// Gives all messages this content.
+    fn containing(self, text: &[u8]) -> Self {
+        let content = MessageContent {
+            prefix: Sealed::plain(1, Vec::new()),
+            prefix_size_bytes: 0,
+            recipe: Sealed::plain(1, text.to_vec()),
+            size_bytes: text.len() as u64,
+            blobs: Vec::new(),
+        };
+        self.answering(move |query| {
+            matches!(query, Query::Account(_, AccountQuery::Content(_)))
+                .then(|| Answer::Account(AccountAnswer::Content(Some(Box::new(content.clone())))))
+        })
+    }
+
+    /// Fails every request and query.
     fn failing(error: StoreError) -> Self {
-        let (one, other) = (error.clone(), error);
-        Self {
-            answers: Box::new(move |_, _| Err(one.clone())),
-            replies: Box::new(move |_, _| Err(other.clone())),
-            ..Self::new()
-        }
+        let store = Self::new();
+        store.0.fail(move |call| matches!(call, Call::Execute(_) | Call::Query(_)).then(|| error.clone()));
+        store
     }
 }
 
@@ -113,9 +122,9 @@ fn domain() -> Domain {
     Domain { id: DomainId::new(3), tenant: TenantId::new(1), name, catch_all: None, quota: Quota::default() }
 }
 
-fn answer(query: &Query) -> Answer {
+fn answer(query: &Query) -> Option<Answer> {
     let info = Address::parse("info@example.org").unwrap();
-    match query {
+    Some(match query {
         Query::Directory(DirectoryQuery::AccountByAddress(address)) => {
             let known = *address == ann().address || *address == info;
             Answer::Directory(DirectoryAnswer::Account(known.then(ann)))
@@ -123,114 +132,21 @@ fn answer(query: &Query) -> Answer {
         Query::Directory(DirectoryQuery::Domain(name)) => {
             Answer::Directory(DirectoryAnswer::Domain((*name == domain().name).then(domain)))
         }
-        Query::Directory(DirectoryQuery::Accounts(..)) => Answer::Directory(DirectoryAnswer::Accounts(Vec::new())),
-        Query::Directory(DirectoryQuery::Aliases(_)) => Answer::Directory(DirectoryAnswer::Aliases(Vec::new())),
-        Query::Directory(DirectoryQuery::Lists(_)) => Answer::Directory(DirectoryAnswer::Lists(Vec::new())),
-        Query::Directory(DirectoryQuery::RelayGrants) => Answer::Directory(DirectoryAnswer::RelayGrants(Vec::new())),
         Query::Directory(DirectoryQuery::Policy(..)) => {
             Answer::Directory(DirectoryAnswer::Policy(Some(("true".to_owned(), None))))
         }
         Query::Account(_, AccountQuery::Quota) => {
             Answer::Account(AccountAnswer::Quota(QuotaUsage { bytes: 10, messages: 2, quota: Quota::default() }))
         }
-        other => panic!("unexpected query: {other:?}"),
-    }
+        _ => return None,
+    })
 }
 
-fn reply(command: &Command) -> Reply {
+fn reply(command: &Command) -> Option<Reply> {
     match command {
-        Command::Directory(_) => Reply::Directory(DirectoryReply::Account(ann())),
-        Command::Account(..) => Reply::Account(securanet_gateway::model::account::AccountReply::Done),
-        other => panic!("unexpected command: {other:?}"),
-    }
-}
-
-impl Store for FakeStore {
-    fn execute(&self, mut request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        Box::pin(async move {
-            let command = request.commands.pop().unwrap();
-            let replied = (self.replies)(request.group, &command);
-            self.commands.lock().unwrap().push((request.group, command));
-            replied.map(|reply| Executed { replies: vec![reply], index: 1 })
-        })
-    }
-
-    fn query(&self, group: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        Box::pin(async move { Ok(Answered { answer: (self.answers)(group, &query)?, index: 0 }) })
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        watch::channel(0).1
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        let sink: Box<dyn ContentSink> = Box::new(Sink(self.content.clone()));
-        Box::pin(async move { Ok(sink) })
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        let content: Box<dyn Content> = Box::new(Open(Bytes::from(self.content.lock().unwrap().clone())));
-        Box::pin(async move { Ok(content) })
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
-}
-
-struct Sink(Arc<Mutex<Vec<u8>>>);
-
-/// Maximum message size of the fake store.
-const LIMIT_BYTES: usize = 1_000_000;
-
-impl ContentSink for Sink {
-    fn write<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(async move {
-            let mut content = self.0.lock().unwrap();
-            content.extend_from_slice(bytes);
-            let limit_bytes = LIMIT_BYTES as u64;
-            if content.len() > LIMIT_BYTES { Err(StoreError::TooLarge { limit_bytes }) } else { Ok(()) }
-        })
-    }
-
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
-        let message = NewMessage {
-            size_bytes: self.0.lock().unwrap().len() as u64,
-            recipe: Sealed::plain(1, Vec::new()),
-            blobs: Vec::new(),
-            summary: Sealed::plain(1, Vec::new()),
-            thread_keys: Vec::new(),
-            internal_date: None,
-        };
-        let duplicate_key = securanet_gateway::model::KeyedHash([0; 16]);
-        let lease_until = UnixMillis::new(0);
-        Box::pin(async move {
-            Ok(Ingested {
-                message,
-                received_count: 0,
-                duplicate_key,
-                message_id: None,
-                delivered_to: Vec::new(),
-                lease_until,
-            })
-        })
-    }
-}
-
-struct Open(Bytes);
-
-impl Content for Open {
-    fn size_bytes(&self) -> u64 {
-        self.0.len() as u64
-    }
-
-    fn read(&self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, StoreError>> {
-        let range = range.start as usize..range.end as usize;
-        Box::pin(async move { Ok(self.0.slice(range)) })
+        Command::Directory(_) => Some(Reply::Directory(DirectoryReply::Account(ann()))),
+        Command::Account(..) => Some(Reply::Account(securanet_gateway::model::account::AccountReply::Done)),
+        _ => None,
     }
 }
 
@@ -306,7 +222,7 @@ impl Node for FakeNode {
 
 /// The API with a fake store.
 struct Fixture {
-    store: Arc<FakeStore>,
+    store: Arc<TestStore>,
     router: Router,
     scrub: watch::Sender<Option<Result<ScrubReport, String>>>,
     scrubs_begun: Arc<Mutex<u32>>,
@@ -318,11 +234,11 @@ fn api(store: FakeStore) -> Fixture {
 
 /// The API of a node with these routes.
 fn api_of_node(store: FakeStore, routes: Option<Vec<String>>) -> Fixture {
-    let store = Arc::new(store);
+    let store = Arc::new(store.0);
     let (scrub, ended) = watch::channel(None);
     let scrubs_begun = Arc::default();
     let node = FakeNode { ready: Ok(()), scrub: ended, scrubs_begun: Arc::clone(&scrubs_begun), routes };
-    let client = StoreClient::new(store.clone());
+    let client = store.client();
     let hosts = Hosts::new(["mail.example.org"], Ipv4Addr::LOCALHOST.into());
     let router = router_for(client, Arc::new(node), Token::new(SECRET).unwrap(), hosts);
     Fixture { store, router, scrub, scrubs_begun }
@@ -364,7 +280,9 @@ impl Fixture {
     }
 
     fn commands(&self) -> Vec<(GroupId, Command)> {
-        std::mem::take(&mut self.store.commands.lock().unwrap())
+        let requests = std::mem::take(&mut self.store.records().requests);
+        let commands = |request: Execute| request.commands.into_iter().map(move |command| (request.group, command));
+        requests.into_iter().flat_map(commands).collect()
     }
 }
 

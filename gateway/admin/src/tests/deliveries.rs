@@ -84,9 +84,7 @@ fn store(newest: u32) -> FakeStore {
             other => panic!("{other:?}"),
         })
     });
-    *store.content.lock().unwrap() =
-        b"Return-Path: <s@x>\r\nDelivered-To: info@example.org\r\nReceived: from a\r\n\tby b\r\n\r\ntext".to_vec();
-    store
+    store.containing(b"Return-Path: <s@x>\r\nDelivered-To: info@example.org\r\nReceived: from a\r\n\tby b\r\n\r\ntext")
 }
 
 #[tokio::test]

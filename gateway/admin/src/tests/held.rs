@@ -4,7 +4,6 @@ use securanet_gateway::model::{
     AccountId, ReversePath,
     account::AccountRefusal,
     delivery::{HeldKey, HeldRecipient, HeldRedirect, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
-    directory::Cluster,
 };
 
 use super::*;
@@ -23,7 +22,7 @@ fn store() -> FakeStore {
         sender: ReversePath::Null,
         size_bytes: 300,
     };
-    let mut store = FakeStore::new().replying(|command| match command {
+    let store = FakeStore::new().replying(|command| match command {
         Command::Queue(QueueCommand::Release { held, .. } | QueueCommand::Discard(held)) if held.item == 9 => {
             Some(Reply::Queue(QueueReply::NotHeld))
         }
@@ -31,21 +30,17 @@ fn store() -> FakeStore {
         Command::Queue(QueueCommand::Discard(_)) => Some(Reply::Queue(QueueReply::Discarded)),
         _ => None,
     });
-    store.answers = Box::new(move |group, query| {
-        Ok(match query {
-            Query::Directory(DirectoryQuery::Cluster) => {
-                let (id, content_key, login_key) = ([1; 16], [2; 32], [3; 32]);
-                Answer::Directory(DirectoryAnswer::Cluster(Some(Cluster { id, content_key, login_key, shards: 2 })))
-            }
+    store.0.script_answers(move |queried| {
+        Some(match &queried.query {
             Query::Directory(DirectoryQuery::AccountById(id)) => {
                 Answer::Directory(DirectoryAnswer::Account((id.get() == 7).then(ann)))
             }
             Query::Queue(QueueQuery::Held { after, .. }) => {
                 let all = [key(5, 7), key(6, 8)].into_iter().filter(|key| after.is_none_or(|after| *key > after));
-                let here = all.filter(|_| group.get() == 2);
+                let here = all.filter(|_| queried.group.get() == 2);
                 Answer::Queue(QueueAnswer::Held(here.map(held).collect()))
             }
-            other => answer(other),
+            _ => return None,
         })
     });
     store

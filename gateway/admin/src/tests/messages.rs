@@ -92,7 +92,7 @@ async fn message_is_imported_with_flags_and_date() {
     let pieces = ["From: a\r", "\n\r\nhello", "\r\n"].map(|piece| Ok::<_, std::io::Error>(Bytes::from(piece)));
     let (status, body) = api.raw(Method::POST, &path, Body::from_stream(stream::iter(pieces))).await;
     assert_eq!((status, &body[..]), (StatusCode::CREATED, &br#"{"uid":3}"#[..]));
-    assert_eq!(*api.store.content.lock().unwrap(), b"From: a\r\n\r\nhello\r\n");
+    assert_eq!(api.store.contents(), [b"From: a\r\n\r\nhello\r\n"]);
     let commands = api.commands();
     let [(group, Command::Account(_, AccountCommand::Import { mailbox, message, key }))] = commands.as_slice() else {
         panic!("{commands:?}")
@@ -193,9 +193,8 @@ async fn messages_are_listed_after_a_uid_until_the_list_is_empty() {
 
 #[tokio::test]
 async fn message_is_exported_unchanged() {
-    let api = api(store());
     let content: Vec<u8> = (0..700_000_u32).flat_map(u32::to_le_bytes).take(700_001).collect();
-    api.store.content.lock().unwrap().clone_from(&content);
+    let api = api(store().containing(&content));
     let response = request(Method::GET, &format!("{MESSAGES}/2?mailbox=INBOX"), Body::empty());
     let response = api.router.clone().oneshot(response).await.unwrap();
     assert_eq!(response.headers()[header::CONTENT_LENGTH], "700001");

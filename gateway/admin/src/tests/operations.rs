@@ -18,7 +18,7 @@ async fn status_probes_and_metrics_come_from_the_node() {
     let (_, scrub) = watch::channel(None);
     let node =
         FakeNode { ready: Err("group 3 has no leader".to_owned()), scrub, scrubs_begun: Arc::default(), routes: None };
-    let client = StoreClient::new(fixture.store.clone());
+    let client = fixture.store.client();
     let router = crate::router(client, Arc::new(node), Token::new(SECRET).unwrap());
     let response = router.oneshot(request(Method::GET, "/readyz", Body::empty())).await.unwrap();
     assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);

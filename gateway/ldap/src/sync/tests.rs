@@ -240,7 +240,7 @@ async fn gateway_that_lost_the_lease_writes_nothing() {
     let company = Company::new(DAY_MILLIS).await;
     let take = SourceCommand::TakeLease(company.source.name.clone(), WorkerId([2; 16]));
     assert!(company.change(take.clone().into()).await.is_err());
-    company.groups.behind_millis.store(DAY_MILLIS - SYNC_LEASE_MILLIS - 1000, Ordering::Relaxed);
+    company.behind_millis.store(DAY_MILLIS - SYNC_LEASE_MILLIS - 1000, Ordering::Relaxed);
     company.change(take.into()).await.unwrap();
     assert_eq!(
         (company.run(Some(GATEWAY), false).await.changed, company.resolve("boss").await.as_str()),

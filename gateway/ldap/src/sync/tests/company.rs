@@ -1,85 +1,27 @@
-//! A source in memory, and a directory for it: the real engine, without Raft.
+//! A source in memory, and a directory group for it.
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+    atomic::{AtomicU64, Ordering},
 };
 
-use securanet_engine::Space;
 use securanet_gateway::{
     clock,
     model::{
-        Address, Command, DomainName, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId,
-        account::AccountRef,
+        Address, DomainName, Freshness, TenantId,
         directory::{Destinations, DirectoryCommand, DirectoryQuery, DirectoryReply, Resolution},
-        level::{Level, Levels},
+        level::Level,
         outbound::WorkerId,
-        request::{Proposal, Topic},
         source::*,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
+    store::client::StoreClient,
 };
-use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
-use tokio::sync::watch;
+use securanet_test_store::{Clock, Setup, TestStore};
 
 use super::super::{apply::Run, changes::Position, mirror::Mirror};
 use crate::entry::tests::entry;
 
 pub(super) const GATEWAY: WorkerId = WorkerId([1; 16]);
-
-#[derive(Default)]
-pub(super) struct Groups {
-    state: MemoryStore,
-    /// Number of requests.
-    pub(super) writes: AtomicU64,
-    /// How far the clock of the groups is behind.
-    pub(super) behind_millis: AtomicU64,
-    /// Whether a node of the previous release keeps the level down.
-    pub(super) is_upgrading: AtomicBool,
-}
-
-impl Store for Groups {
-    fn execute(&self, mut request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        self.writes.fetch_add(1, Ordering::Relaxed);
-        let stamp = clock::now().minus_millis(self.behind_millis.load(Ordering::Relaxed));
-        request.deadline = stamp.plus_millis(30_000);
-        let space = Space { group: request.group, generation: 0 };
-        let mut applied =
-            securanet_engine::apply(&self.state, space, &Proposal { stamp, requests: vec![request] }).unwrap();
-        self.state.write(applied.batch, Durability::Volatile).unwrap();
-        Box::pin(std::future::ready(Ok(Executed { replies: applied.replies.remove(0), index: 1 })))
-    }
-
-    fn query(&self, group: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        let answer = securanet_engine::answer(&self.state, Space { group, generation: 0 }, &query).unwrap();
-        Box::pin(std::future::ready(Ok(Answered { answer, index: 1 })))
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        watch::channel(0).1
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        Box::pin(async { Err(StoreError::Busy) })
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
-
-    fn levels(&self) -> Arc<Levels> {
-        let level = if self.is_upgrading.load(Ordering::Relaxed) { Level::SIXTH } else { Level::NEWEST };
-        Arc::new(Levels::new(vec![level], Vec::new()))
-    }
-}
 
 /// An address of `c.example`, unless it has a domain.
 pub(super) fn address(text: &str) -> Address {
@@ -87,7 +29,9 @@ pub(super) fn address(text: &str) -> Address {
 }
 
 pub(super) struct Company {
-    pub(super) groups: Arc<Groups>,
+    pub(super) groups: Arc<TestStore>,
+    /// How far the clock of the groups is behind.
+    pub(super) behind_millis: Arc<AtomicU64>,
     pub(super) store: StoreClient,
     pub(super) source: Source,
     pub(super) mirror: Mirror,
@@ -96,7 +40,15 @@ pub(super) struct Company {
 impl Company {
     /// The domain `c.example` with the second name `here.c.example`, and the user `boss`.
     pub(super) async fn new(behind_millis: u64) -> Self {
-        let groups = Arc::new(Groups { behind_millis: behind_millis.into(), ..Groups::default() });
+        Self::of_level(Level::NEWEST, behind_millis).await
+    }
+
+    /// The same in a cluster of this level.
+    pub(super) async fn of_level(level: Level, behind_millis: u64) -> Self {
+        let behind_millis = Arc::new(AtomicU64::new(behind_millis));
+        let behind = behind_millis.clone();
+        let clock: Clock = Arc::new(move || clock::now().minus_millis(behind.load(Ordering::Relaxed)));
+        let groups = Arc::new(TestStore::with(Setup { level, clock: Some(clock), ..Setup::default() }));
         let [domain, second] = ["c.example", "here.c.example"].map(|name| DomainName::parse(name).unwrap());
         let source = Source {
             name: "corp".parse().unwrap(),
@@ -120,10 +72,8 @@ impl Company {
             position: Position::DirSync(Vec::new()),
             domain: String::new(),
         };
-        let mut company = Self { store: StoreClient::new(groups.clone()), groups, source, mirror };
-        company.store.execute(GroupId::DIRECTORY, vec![Command::RaiseLevel(Level::NEWEST)]).await.unwrap();
+        let mut company = Self { store: groups.client(), groups, behind_millis, source, mirror };
         for command in [
-            DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 2 },
             DirectoryCommand::CreateDomain { tenant: TenantId::new(1), name: domain },
             SourceCommand::Put(Box::new(company.source.clone())).into(),
             SourceCommand::RequestSync { source: company.source.name.clone(), allow_removals: false }.into(),
@@ -176,7 +126,7 @@ impl Company {
 
     /// A run; checks that a dry run has announced it and that a second one writes nothing.
     pub(super) async fn sync(&self) -> SyncReport {
-        let writes = || self.groups.writes.load(Ordering::Relaxed);
+        let writes = || self.groups.records().requests.len();
         let (before, announced) = (writes(), self.run(None, false).await);
         assert_eq!(writes(), before, "a dry run has written");
         let report = self.run(Some(GATEWAY), false).await;

@@ -46,7 +46,7 @@ async fn user_who_only_left_the_base_or_the_group_is_never_removed() {
     company.sync().await;
     assert_eq!([company.state("moved").await, company.state("ungrouped").await], [UserState::Disabled; 2]);
 
-    company.groups.behind_millis.store(0, Ordering::Relaxed);
+    company.behind_millis.store(0, Ordering::Relaxed);
     company.delete("moved");
     company.sync().await;
     assert_eq!(company.state("moved").await, UserState::Missing, "the retention begins with the deletion");

@@ -1,5 +1,7 @@
 //! Groups, forwardings and delegates lose no member, and restrictions apply to their own entry.
 
+use securanet_gateway::model::level::Level;
+
 use super::*;
 
 const OUTSIDER: &str = "s@x.example";
@@ -134,8 +136,7 @@ async fn restriction_applies_to_its_own_entry_and_not_to_the_parent() {
 
 #[tokio::test]
 async fn restrictions_hold_during_an_upgrade() {
-    let mut company = Company::new(0).await;
-    company.groups.is_upgrading.store(true, Ordering::Relaxed);
+    let mut company = Company::of_level(Level::PROTECTION, 0).await;
     company.user("ceo", "msExchRequireAuthToSendTo: TRUE");
     company.group("board", "member: ceo|authOrig: boss");
     company.group("outer", "member: board|member: boss");
@@ -147,7 +148,7 @@ async fn restrictions_hold_during_an_upgrade() {
     assert_eq!(company.send("outer", OUTSIDER, false).await, REFUSED);
     assert_eq!(company.send("outer", "boss", true).await, "ceo, boss");
     assert_eq!(company.send("picky", "boss", true).await, DEFERRED);
-    company.groups.is_upgrading.store(false, Ordering::Relaxed);
+    company.groups.raise_level(Level::NEWEST);
     assert_eq!(company.sync().await.conflicts, [""; 0]);
     assert_eq!(company.send("outer", OUTSIDER, false).await, "boss");
 }

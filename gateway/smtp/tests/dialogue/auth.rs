@@ -183,8 +183,8 @@ async fn rfc_4954_4_auth_requires_tls() {
     client.hold(&secured).await;
     drop(client);
     pump.await.unwrap();
-    let script = server.store.script();
-    assert!(script.puts[0].trace.contains(" with ESMTPSA\r\n\t(TLSv1.3 cipher TLS_"), "{}", script.puts[0].trace);
+    let records = server.store.records();
+    assert!(records.puts[0].trace.contains(" with ESMTPSA\r\n\t(TLSv1.3 cipher TLS_"), "{}", records.puts[0].trace);
 }
 
 #[tokio::test(start_paused = true)]

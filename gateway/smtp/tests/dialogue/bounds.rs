@@ -130,7 +130,7 @@ async fn rfc_5321_4_5_3_2_stalled_message_is_not_stored() {
         client.send(b".").await;
     }
     client.hold("S: 421 4.4.2 *\nS: EOF").await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,7 +219,7 @@ async fn rfc_1870_6_3_too_large_message_is_refused_at_its_end() {
     // Data far beyond the limit is not skipped: the session ends, and what follows is not read as commands.
     let endless = format!("{start}\nC: {}\nC: {}\nC: .\nC: NOOP\nS: 552 5.3.4 *\nS: EOF", line(1500), line(30_000));
     server.check(&endless).await;
-    assert_eq!(server.store.script().executed.len(), 1);
+    assert_eq!(server.store.records().requests.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -245,6 +245,6 @@ async fn rfc_5321_6_3_mail_loop_is_refused() {
         )
     };
     server.check(&dialogue(101, "554 5.4.6 *")).await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
     server.check(&dialogue(100, "250 2.0.0 *")).await;
 }

@@ -26,8 +26,8 @@ async fn check(server: &mut Server, recipients: &[&str], reply: &str) {
 async fn recipients_in_several_groups_are_one_fan_out_in_first_group() {
     let mut server = Server::smtp();
     check(&mut server, &["bob@example.org", "all@example.org"], "250 2.0.0 *").await;
-    let script = server.store.script();
-    let [request] = script.executed.as_slice() else { panic!("{:?}", script.executed) };
+    let records = server.store.records();
+    let [request] = records.requests.as_slice() else { panic!("{:?}", records.requests) };
     assert_eq!(request.group, GroupId::new(2));
     let [Command::Queue(QueueCommand::FanOut(fan_out))] = request.commands.as_slice() else { panic!("{request:?}") };
     let targets: Vec<_> = fan_out.targets.iter().map(|target| (target.group.get(), target.to.len())).collect();
@@ -44,11 +44,11 @@ async fn content_is_stored_per_tenant() {
     other.tenant = TenantId::new(2);
     server.store.script().addresses.insert("other@example.org".to_owned(), Resolution::Local(vec![other].into()));
     check(&mut server, &["ann@example.org", "other@example.org"], "250 2.0.0 *").await;
-    let script = server.store.script();
-    let tenants: Vec<_> = script.puts.iter().map(|put| put.tenant.get()).collect();
+    let records = server.store.records();
+    let tenants: Vec<_> = records.puts.iter().map(|put| put.tenant.get()).collect();
     assert_eq!(tenants, [1, 2]);
-    assert_eq!(script.puts[0].content, script.puts[1].content);
-    let [request] = script.executed.as_slice() else { panic!("{:?}", script.executed) };
+    assert_eq!(records.puts[0].content, records.puts[1].content);
+    let [request] = records.requests.as_slice() else { panic!("{:?}", records.requests) };
     assert_eq!(request.commands.len(), 2);
 }
 
@@ -104,9 +104,9 @@ async fn commit_timeout_after_thirty_seconds_is_451() {
     let took = begun.elapsed().as_secs();
     assert!((30..=32).contains(&took), "{took}");
     // The store may commit the request only until then.
-    let script = server.store.script();
+    let records = server.store.records();
     let now = securanet_gateway::clock::now();
-    assert!(script.executed[0].deadline.millis_since(now) <= 30_000);
+    assert!(records.requests[0].deadline.millis_since(now) <= 30_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,10 +116,10 @@ async fn mail_for_shard_without_majority_is_queued_in_another_shard() {
     let begun = tokio::time::Instant::now();
     check(&mut server, &["ann@example.org"], "250 2.0.0 *").await;
     assert!(begun.elapsed().as_secs() < 20, "{:?}", begun.elapsed());
-    let script = server.store.script();
-    let requests: Vec<_> = script.executed.iter().filter(|request| request.group == GroupId::new(1)).collect();
+    let records = server.store.records();
+    let requests: Vec<_> = records.requests.iter().filter(|request| request.group == GroupId::new(1)).collect();
     let Command::Deliver(first) = &requests[0].commands[0] else { panic!("{requests:?}") };
-    let waits = script.executed.last().unwrap();
+    let waits = records.requests.last().unwrap();
     let [Command::Queue(QueueCommand::FanOut(fan_out))] = waits.commands.as_slice() else { panic!("{waits:?}") };
     assert_eq!(waits.group, GroupId::new(2));
     assert_eq!(fan_out.targets[0].group, GroupId::new(1));
@@ -133,7 +133,7 @@ async fn slow_shard_is_waited_for() {
     let mut server = Server::smtp();
     server.store.script().commit_takes = std::time::Duration::from_secs(25);
     check(&mut server, &["ann@example.org"], "250 2.0.0 *").await;
-    let groups: Vec<_> = server.store.script().executed.iter().map(|request| request.group.get()).collect();
+    let groups: Vec<_> = server.store.records().requests.iter().map(|request| request.group.get()).collect();
     assert_eq!(groups, [1]);
 }
 
@@ -168,7 +168,7 @@ async fn moved_account_is_looked_up_again() {
     server.store.script().commits = Commits::Keep;
     server.store.script().addresses.insert("ann@example.org".to_owned(), Resolution::Local(vec![account(1, 4)].into()));
     check(&mut server, &["ann@example.org"], "250 2.0.0 *").await;
-    assert_eq!(server.store.script().executed[1].group, GroupId::new(4));
+    assert_eq!(server.store.records().requests[1].group, GroupId::new(4));
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,7 +188,7 @@ async fn duplicate_submission_has_same_repeat_key() {
         .collect();
     assert_eq!(keys[0], keys[1]);
     assert_ne!(keys[0], keys[2]);
-    let requests: Vec<_> = server.store.script().executed.iter().map(|request| request.request).collect();
+    let requests: Vec<_> = server.store.records().requests.iter().map(|request| request.request).collect();
     assert_ne!(requests[0], requests[1]);
 }
 
@@ -213,6 +213,6 @@ async fn unavailable_store_refuses_mail_early() {
     server.store.script().write_fails = None;
     server.store.script().finish_fails = Some(StoreError::Unavailable("no blob".to_owned()));
     server.check(&format!("{text}451 4.3.0 *\nS: 250 2.0.0 Ok")).await;
-    assert!(server.store.script().executed.is_empty());
-    assert!(server.store.script().puts.is_empty());
+    assert!(server.store.records().requests.is_empty());
+    assert!(server.store.records().puts.is_empty());
 }

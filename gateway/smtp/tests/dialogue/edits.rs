@@ -57,9 +57,9 @@ async fn added_recipient_of_another_tenant_gets_the_held_content() {
                         C: DATA\nS: 354 *\nC: Subject: s\nC:\nC: text\nC: .\nS: 250 *";
         server.check(dialogue).await;
         assert_eq!(server.store.commands().len(), 2, "a delivery for each tenant");
-        let script = server.store.script();
+        let records = server.store.records();
         let puts: Vec<_> =
-            script.puts.iter().map(|put| (put.tenant.get(), put.content.ends_with(b"held\r\n"))).collect();
+            records.puts.iter().map(|put| (put.tenant.get(), put.content.ends_with(b"held\r\n"))).collect();
         assert_eq!(puts, expected);
     }
 }

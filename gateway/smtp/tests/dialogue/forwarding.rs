@@ -241,7 +241,7 @@ async fn duplicate_known_to_queue_is_accepted() {
 #[tokio::test(start_paused = true)]
 async fn srs_address_accepts_bounces_only() {
     let sender = |text: &str| {
-        let srs = Srs::new(&[0; 32]);
+        let srs = Srs::new(&[3; 32]);
         srs.address(&address(text), address("x@example.org").domain(), clock::now()).unwrap().to_string()
     };
     let mut server = server();

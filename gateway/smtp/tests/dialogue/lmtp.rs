@@ -64,12 +64,12 @@ async fn rfc_2033_4_2_each_accepted_recipient_has_a_reply() {
         S: EOF"
     );
     server.check(&dialogue).await;
-    let script = server.store.script();
+    let records = server.store.records();
     let requests: Vec<_> =
-        script.executed.iter().map(|request| (request.group.get(), request.commands.len())).collect();
+        records.requests.iter().map(|request| (request.group.get(), request.commands.len())).collect();
     assert_eq!(requests, [(1, 1), (2, 1)]);
-    assert!(script.puts[0].trace.contains("with LMTP\r\n"));
-    for request in &script.executed {
+    assert!(records.puts[0].trace.contains("with LMTP\r\n"));
+    for request in &records.requests {
         assert!(matches!(&request.commands[0], Command::Deliver(deliver) if deliver.quota == QuotaRule::Enforced));
     }
 }
@@ -117,7 +117,7 @@ async fn rfc_2033_4_2_full_mailbox_does_not_affect_others() {
         S: 250 *"
     );
     server.check(&dialogue).await;
-    assert_eq!(server.store.script().executed.len(), 1);
+    assert_eq!(server.store.records().requests.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

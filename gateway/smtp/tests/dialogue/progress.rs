@@ -43,7 +43,7 @@ async fn client_that_stops_within_data_is_disconnected_within_a_minute() {
     client.send(b"BDAT 50000000\r\n").await;
     client.send(&much).await;
     ends_within_a_minute(client).await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,7 +88,7 @@ async fn client_on_slow_link_can_send_message() {
 async fn message_is_counted_against_address_or_account() {
     let mut server = Server::smtp();
     begin(&mut server).await.hold("C: DATA\nS: 354 *\nC: text\nC: .\nS: 250 2.0.0 *").await;
-    assert_eq!(server.store.script().origins, ["192.0.2.7"]);
+    assert_eq!(server.store.records().origins, ["192.0.2.7"]);
     let mut server = Server::submission();
     let dialogue = format!(
         "{EHLO}C: AUTH PLAIN {PLAIN}
@@ -106,6 +106,6 @@ async fn message_is_counted_against_address_or_account() {
         S: 250 2.0.0 *"
     );
     server.check(&dialogue).await;
-    let origins = server.store.script().origins.clone();
+    let origins = server.store.records().origins.clone();
     assert!(origins.iter().all(|origin| origin == "ann@example.org") && !origins.is_empty(), "{origins:?}");
 }

@@ -56,7 +56,7 @@ async fn device_with_grant_can_relay_without_authentication() {
     assert_eq!(acceptance.fan_out[0].clone().targets.len(), 1);
     assert_eq!(acceptance.outbound[0].clone().origin, Origin::Relay("printers".to_owned()));
     assert!(content(&server).contains("\r\nFrom: <scan@example.org>\r\nDate: "), "{}", content(&server));
-    assert!(server.store.script().puts[0].trace.contains(" with ESMTP\r\n"));
+    assert!(server.store.records().puts[0].trace.contains(" with ESMTP\r\n"));
 }
 
 #[tokio::test(start_paused = true)]

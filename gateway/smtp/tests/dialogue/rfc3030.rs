@@ -40,7 +40,7 @@ async fn rfc_3030_4_2_each_pipelined_chunk_has_reply() {
         S: 250 2.0.0 Ok";
     check(&mut server, sent, replies).await;
     assert_eq!(server.store.contents(), [b"a\r\nbc\r\n"]);
-    assert_eq!(server.store.script().executed.len(), 1);
+    assert_eq!(server.store.records().requests.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,7 +85,7 @@ async fn rfc_3030_2_chunk_in_wrong_state_is_skipped() {
         C: QUIT
         S: 503 5.5.1 Error: need MAIL command";
     check(&mut server, b"BDAT 3\r\na\r\n", mixed).await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,7 +99,7 @@ async fn rfc_3030_2_chunks_after_failed_one_are_skipped() {
         S: 552 5.3.4 *
         S: 250 2.0.0 Ok";
     check(&mut server, sent, replies).await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,8 +81,8 @@ async fn rfc_3207_4_2_session_is_reset_by_tls() {
     client.hold(dialogue).await;
     drop(client);
     pump.await.unwrap();
-    let script = server.store.script();
-    assert!(script.puts[0].trace.contains(" with ESMTPS\r\n\t(TLSv1.3 cipher TLS_"), "{}", script.puts[0].trace);
+    let records = server.store.records();
+    assert!(records.puts[0].trace.contains(" with ESMTPS\r\n\t(TLSv1.3 cipher TLS_"), "{}", records.puts[0].trace);
 }
 
 #[tokio::test(start_paused = true)]

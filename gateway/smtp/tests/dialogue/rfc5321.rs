@@ -64,8 +64,8 @@ async fn rfc_5321_4_4_received_field_has_queue_id_of_reply() {
     let reply = client.line().await;
     let id = reply.strip_prefix("250 2.0.0 Ok: queued as ").unwrap().to_owned();
     client.bye().await;
-    let script = server.store.script();
-    let [put] = script.puts.as_slice() else { panic!("{:?}", script.puts) };
+    let records = server.store.records();
+    let [put] = records.puts.as_slice() else { panic!("{:?}", records.puts) };
     let start = "Received: from [192.0.2.7] ([192.0.2.7])\r\n\tby mail.example.org with SMTP\r\n\tid ";
     assert!(put.trace.starts_with(&format!("{start}{id}\r\n\tfor <ann@example.org>;\r\n\t")), "{}", put.trace);
     assert!(put.trace.ends_with(" +0000\r\n"));
@@ -90,7 +90,7 @@ async fn rfc_5321_4_4_received_field_does_not_reveal_other_recipients() {
         C: .
         S: 250 2.0.0 *";
     server.check(dialogue).await;
-    assert!(!server.store.script().puts[0].trace.contains("for "));
+    assert!(!server.store.records().puts[0].trace.contains("for "));
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,7 +185,7 @@ async fn rfc_5321_4_1_4_command_order_is_enforced() {
         C: DATA
         S: 503 5.5.1 Error: need MAIL command";
     server.check(dialogue).await;
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,8 +261,8 @@ async fn incomplete_message_is_not_stored() {
         S: 354 *
         C: no end";
     server.check(dialogue).await;
-    assert!(server.store.script().puts.is_empty());
-    assert!(server.store.script().executed.is_empty());
+    assert!(server.store.records().puts.is_empty());
+    assert!(server.store.records().requests.is_empty());
 }
 
 /// Printers, airlines and Windows send such commands.
@@ -289,7 +289,7 @@ async fn loose_envelope_and_client_name_are_accepted_and_recorded() {
             S: 250 2.0.0 *"
         );
         server.check(&dialogue).await;
-        let trace = server.store.script().puts[0].trace.clone();
+        let trace = server.store.records().puts[0].trace.clone();
         assert!(trace.starts_with(&format!("Received: {from}")), "{trace}");
         assert!(trace.contains("for <ann@example.org>;"), "{trace}");
     }

@@ -32,7 +32,7 @@ async fn rfc_6531_3_5_non_ascii_addresses_require_smtputf8() {
         C: .
         S: 250 2.0.0 *";
     server.check(dialogue).await;
-    assert!(server.store.script().puts[0].trace.contains("for <jürgen@xn--bcher-kva.example.org>;"));
+    assert!(server.store.records().puts[0].trace.contains("for <jürgen@xn--bcher-kva.example.org>;"));
     assert_eq!(server.store.contents(), ["Subject: für dich\r\n".as_bytes()]);
 }
 

@@ -39,7 +39,7 @@ fn stored_copy(command: &Command) -> &NewMessage {
 }
 
 fn executed(server: &Server) -> Vec<Execute> {
-    server.store.script().executed.clone()
+    server.store.records().requests.clone()
 }
 
 #[tokio::test(start_paused = true)]

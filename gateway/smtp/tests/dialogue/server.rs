@@ -11,9 +11,8 @@ use securanet_gateway::{
     },
     login::{Authenticator, LoginSettings},
     mail::inspection::Filters,
-    model::DomainName,
+    model::{DomainName, GroupId},
     protection::Protection,
-    store::client::StoreClient,
 };
 use securanet_smtp::{Service, Smtp, SmtpSettings};
 use tokio::{
@@ -82,7 +81,7 @@ impl Server {
 
     /// Opens a connection. Settings must not change after the first one.
     pub(crate) fn connect(&mut self) -> Client {
-        let client = StoreClient::new(Arc::new(self.store.clone()));
+        let client = self.store.client();
         let settings = self.settings.clone();
         let smtp = self.smtp.get_or_insert_with(|| {
             let protection = Protection::new(client.clone(), settings.hostname.clone());
@@ -109,9 +108,9 @@ impl Server {
     }
 
     /// Number of queries to the directory and the shards.
-    pub(crate) fn queries(&self) -> (usize, usize) {
-        let script = self.store.script();
-        (script.directory_asked, script.quota_asked)
+    pub(crate) fn queries(&self) -> (u64, u64) {
+        let to_directory = self.store.count_queries(|queried| queried.group == GroupId::DIRECTORY);
+        (to_directory, self.store.count_queries(|queried| queried.group != GroupId::DIRECTORY))
     }
 
     /// Runs a dialogue on its own connection to the end, and checks that the server sends nothing else.

@@ -79,7 +79,7 @@ async fn send_in_pieces(client: &mut Client, bytes: &[u8], piece: usize) {
 /// Checks the server's replies and the stored content.
 fn judge(server: &Server, replies: &str, expected: Expected, label: &str) {
     let replies: Vec<&str> = replies.lines().map(|line| &line[..line.len().min(10)]).collect();
-    let executed = server.store.script().executed.len();
+    let executed = server.store.records().requests.len();
     let expect: (&[&str], usize) = match expected {
         Kept => (&["250 2.0.0 ", "221 2.0.0 "], 1),
         Closed => (&["550 5.6.11"], 0),

@@ -36,8 +36,8 @@ const MESSAGE: &str = "From: ann@example.org\nSubject: a\n\ntext";
 
 /// The only Accept command that was committed, and its group.
 pub(crate) fn accepted(server: &Server) -> (GroupId, Acceptance) {
-    let script = server.store.script();
-    let [request] = script.executed.as_slice() else { panic!("{:?}", script.executed) };
+    let records = server.store.records();
+    let [request] = records.requests.as_slice() else { panic!("{:?}", records.requests) };
     let [Command::Outbound(OutboundCommand::Accept(acceptance))] = request.commands.as_slice() else {
         panic!("{request:?}")
     };
@@ -66,7 +66,7 @@ async fn remote_mail_is_one_accept_command_in_accounts_group() {
     let [recipient] = outbound.recipients.as_slice() else { panic!("{outbound:?}") };
     assert_eq!((recipient.address.to_string().as_str(), recipient.notify), ("joe@elsewhere.example", Notify::Default));
     assert_eq!(recipient.destination, "elsewhere.example");
-    let trace = server.store.script().puts[0].trace.clone();
+    let trace = server.store.records().puts[0].trace.clone();
     let start = "Received: from [192.0.2.7] ([192.0.2.7])\r\n\tby mail.example.org with ESMTPA\r\n\tid ";
     assert!(trace.starts_with(&format!("{start}{}\r\n\tfor <joe@elsewhere.example>;", outbound.trace_id)), "{trace}");
 }
@@ -83,7 +83,7 @@ async fn local_recipients_are_fan_out_of_same_accept_command() {
     assert_eq!(targets, [(2, 1), (1, 1)]);
     let outside: Vec<_> = acceptance.outbound[0].clone().recipients.iter().map(|r| r.destination.clone()).collect();
     assert_eq!(outside, ["elsewhere.example", "other.example"], "each recipient once");
-    assert_eq!(server.store.script().puts.len(), 1);
+    assert_eq!(server.store.records().puts.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -288,7 +288,7 @@ async fn policy_can_hide_client_address() {
     let mut server = Server::submission();
     server.store.script().policies.insert("submission.hide_client", "true");
     send(&mut server, ANN, &[REMOTE], MESSAGE, "250 2.0.0 *").await;
-    let trace = server.store.script().puts[0].trace.clone();
+    let trace = server.store.records().puts[0].trace.clone();
     assert!(trace.starts_with("Received: by mail.example.org with ESMTPA\r\n\tid "), "{trace}");
     assert!(!trace.contains("192.0.2.7"), "{trace}");
 }
@@ -339,7 +339,7 @@ async fn rfc_4865_message_is_held() {
     send(&mut server, "<ann@example.org> HOLDFOR=3600", &[REMOTE], MESSAGE, "250 2.0.0 *").await;
     let held = outbound(&server).hold_until.unwrap().millis_since(now);
     assert!((3_600_000..3_660_000).contains(&held), "{held}");
-    let trace = server.store.script().puts[0].trace.clone();
+    let trace = server.store.records().puts[0].trace.clone();
     assert!(trace.contains("\r\n\t(HOLDFOR=3600);\r\n"), "for DSNs (5.1.2): {trace}");
     let mail = |parameters: &str, reply: &str| {
         format!("C: MAIL FROM:<ann@example.org> {parameters}\nS: {reply}\nC: RSET\nS: 250 *\n")

@@ -1,4 +1,4 @@
-//! A server with a scripted store, and a client that plays a dialogue.
+//! A server with the test store, and a client that plays a dialogue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +8,6 @@ use securanet_gateway::{
         tls::TlsSettings,
     },
     login::{Authenticator, LoginSettings},
-    store::client::StoreClient,
 };
 use securanet_pop3::Pop3;
 use tokio::{
@@ -16,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::store::ScriptedStore;
+use crate::store::Maildrop;
 
 /// Longer than any wait that a test skips on purpose.
 const IN_TIME: Duration = Duration::from_secs(3600);
@@ -34,8 +33,8 @@ pub(crate) struct Client<T>(pub(crate) BufReader<T>);
 
 impl Server {
     /// The network is trusted, so that most dialogues need no TLS.
-    pub(crate) fn new(store: &Arc<ScriptedStore>) -> Self {
-        let client = StoreClient::new(store.clone());
+    pub(crate) fn new(store: &Maildrop) -> Self {
+        let client = store.client();
         let authenticator = Authenticator::new(client.clone(), LoginSettings::default()).unwrap();
         let (drain, shutdown) = DrainHandle::new();
         Self { pop3: Pop3::new(client, authenticator), drain, shutdown, trusted: true, tls: None }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::{ONE, client::Server, store::ScriptedStore, two_messages};
+use crate::{ONE, client::Server, store::Maildrop, two_messages};
 
 #[tokio::test]
 async fn rfc_2449_section_8_1_1_maildrop_has_one_session_at_a_time() {
@@ -119,8 +119,7 @@ async fn unauthenticated_client_is_disconnected_after_three_minutes() {
 
 #[tokio::test(start_paused = true)]
 async fn slowly_read_list_renews_lock() {
-    let messages: Vec<(u32, u64, &[u8])> = (1..=40_000).map(|number| (number, u64::from(number), ONE)).collect();
-    let store = ScriptedStore::new(&messages);
+    let store = Maildrop::filled(40_000, ONE);
     let server = Server::new(&store);
     let mut client = server.log_in().await;
     client.send_line("LIST").await;

@@ -7,7 +7,7 @@ use tokio_rustls::{TlsConnector, rustls};
 
 use crate::{
     client::{Client, Server},
-    store::ScriptedStore,
+    store::Maildrop,
     two_messages,
 };
 
@@ -236,7 +236,7 @@ async fn rfc_5034_section_4_failed_exchange_can_be_repeated() {
 #[tokio::test]
 async fn rfc_6856_section_2_utf8_is_accepted_before_login_and_messages_are_always_raw() {
     let raw = "Subject: Gr\u{fc}\u{df}e\r\n\r\n\u{1f4ec}\r\n".as_bytes();
-    let store = ScriptedStore::new(&[(1, 1, raw)]);
+    let store = Maildrop::new(&[(1, 1, raw)]);
     let server = Server::new(&store);
     for utf8 in ["C: UTF8\nS: +OK *\n", ""] {
         let mut client = server.connect();

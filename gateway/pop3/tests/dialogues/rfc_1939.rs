@@ -1,10 +1,12 @@
 //! RFC 1939: the protocol as everybody knows it.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::time::Duration;
 
+use securanet_gateway::model::StoreError;
+use securanet_test_store::Call;
 use tokio::time::{sleep, timeout};
 
-use crate::{ONE, TWO, client::Server, store::ScriptedStore, two_messages};
+use crate::{ONE, TWO, client::Server, store::Maildrop, two_messages};
 
 #[tokio::test]
 async fn rfc_1939_section_4_user_and_pass_open_the_maildrop() {
@@ -88,7 +90,7 @@ async fn rfc_1939_section_5_stat_and_list_count_unmarked_messages() {
 
 #[tokio::test]
 async fn rfc_1939_section_5_empty_maildrop_can_be_opened() {
-    let server = Server::new(&ScriptedStore::new(&[]));
+    let server = Server::new(&Maildrop::new(&[]));
     server
         .log_in()
         .await
@@ -128,7 +130,7 @@ async fn rfc_1939_section_5_large_message_is_streamed_without_loss() {
         let line = format!("{}{number}\r\n", if number % 7 == 0 { "." } else { "\u{e9}" });
         large.extend_from_slice(line.as_bytes());
     }
-    let store = ScriptedStore::new(&[(1, 1, &large)]);
+    let store = Maildrop::new(&[(1, 1, &large)]);
     let mut client = Server::new(&store).log_in().await;
     client.talk(&format!("C: RETR 1\nS: +OK {} octets", large.len())).await;
     assert!(client.body().await == large);
@@ -139,10 +141,10 @@ async fn rfc_1939_section_5_large_message_is_streamed_without_loss() {
 async fn rfc_1939_section_6_quit_deletes_marked_messages_in_one_commit() {
     let store = two_messages();
     let mut client = Server::new(&store).log_in().await;
-    let before = store.commits.load(Ordering::SeqCst);
+    let before = store.records().commits;
     client.talk("C: DELE 2\nS: +OK *\nC: QUIT\nS: +OK Logging out, 1 messages deleted.\nS: (closed)").await;
     assert_eq!(store.uids(), [3]);
-    assert_eq!(store.commits.load(Ordering::SeqCst) - before, 1);
+    assert_eq!(store.records().commits - before, 1);
     assert!(!store.is_locked());
 }
 
@@ -150,11 +152,11 @@ async fn rfc_1939_section_6_quit_deletes_marked_messages_in_one_commit() {
 async fn p1_ok_to_quit_is_written_only_after_the_commit() {
     let store = two_messages();
     let mut client = Server::new(&store).log_in().await;
-    store.gate.forget_permits(usize::MAX >> 3);
+    let gate = store.hold_commits();
     client.talk("C: DELE 1\nS: +OK *\nC: QUIT").await;
     let early = timeout(Duration::from_millis(200), client.line()).await;
     assert!(early.is_err(), "said before the commit: {early:?}");
-    store.gate.add_permits(1);
+    gate.add_permits(1);
     client.talk("S: +OK Logging out, 1 messages deleted.").await;
     assert_eq!(store.uids(), [8]);
 }
@@ -163,7 +165,7 @@ async fn p1_ok_to_quit_is_written_only_after_the_commit() {
 async fn rfc_1939_section_6_failed_deletion_is_reported() {
     let store = two_messages();
     let mut client = Server::new(&store).log_in().await;
-    store.broken.store(true, Ordering::SeqCst);
+    store.fail(|call| matches!(call, Call::Execute(_)).then_some(StoreError::Draining));
     client.talk("C: DELE 1\nS: +OK *\nC: QUIT\nS: -ERR [SYS/TEMP] Deletion not confirmed*\nS: (closed)").await;
     assert_eq!(store.uids(), [3, 8]);
 }
@@ -231,7 +233,7 @@ async fn rfc_1939_section_7_top() {
 
 #[tokio::test]
 async fn rfc_1939_section_7_uidl_is_the_email_id_and_differs_for_copies() {
-    let store = ScriptedStore::new(&[(3, 0xa, ONE), (8, 0xb, TWO), (9, 0xa, ONE)]);
+    let store = Maildrop::new(&[(3, 0xa, ONE), (8, 0xb, TWO), (9, 0xa, ONE)]);
     let mut client = Server::new(&store).log_in().await;
     client
         .talk(
@@ -255,7 +257,7 @@ async fn rfc_1939_section_7_uidl_is_the_email_id_and_differs_for_copies() {
 async fn message_expunged_by_imap_is_an_error_reply() {
     let store = two_messages();
     let mut client = Server::new(&store).log_in().await;
-    store.messages.lock().remove(0);
+    store.expunge(3);
     client.talk("C: RETR 1\nS: -ERR Message was deleted by another session.\nC: RETR 2\nS: +OK 27 octets").await;
     client.body().await;
     client.talk("C: DELE 1\nS: +OK *\nC: QUIT\nS: +OK Logging out, 0 messages deleted.").await;
@@ -265,14 +267,14 @@ async fn message_expunged_by_imap_is_an_error_reply() {
 #[tokio::test]
 async fn maildrop_longer_than_a_page_is_listed_completely() {
     let messages: Vec<(u32, u64, &[u8])> = (1..=2500).map(|number| (number * 2, u64::from(number), TWO)).collect();
-    let mut client = Server::new(&ScriptedStore::new(&messages)).log_in().await;
+    let mut client = Server::new(&Maildrop::new(&messages)).log_in().await;
     client.talk("C: STAT\nS: +OK 2500 67500\nC: UIDL 2500\nS: +OK 2500 M1f-9c4").await;
 }
 
 #[tokio::test]
 async fn rfc_1939_section_3_every_line_ends_with_crlf() {
     let stored = b"Subject: old\nFrom: a@b\r\rlone\rCR\n.\n+OK\0\n";
-    let mut client = Server::new(&ScriptedStore::new(&[(1, 1, stored)])).log_in().await;
+    let mut client = Server::new(&Maildrop::new(&[(1, 1, stored)])).log_in().await;
     client.talk("C: RETR 1\nS: +OK *").await;
     assert_eq!(client.body().await, b"Subject: old\r\nFrom: a@b\r\n\r\nlone\r\nCR\r\n.\r\n+OK?\r\n");
     client.talk("C: TOP 1 1\nS: +OK *").await;

@@ -5,10 +5,7 @@ use std::{
     collections::HashMap,
     hash::{BuildHasher, Hash, RandomState},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU32, Ordering},
-    },
+    sync::Arc,
     time::Instant,
 };
 
@@ -20,17 +17,13 @@ use mail_auth::{
 use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
-        AccountId, Address, Answer, DomainName, EmailId, Execute, Freshness, GroupId, Query, ReversePath, StoreError,
-        TenantId, UnixMillis,
-        account::AccountRef,
-        directory::{DirectoryAnswer, DirectoryQuery},
-        dkim::{DkimAlgorithm, DkimKey, DkimState, PrivateKey},
+        AccountId, Address, DomainName, ReversePath, UnixMillis,
+        directory::DirectoryCommand,
+        dkim::{DkimAlgorithm, DkimState, PrivateKey, Selector},
         outbound::{EnvelopeOptions, ItemView, Origin},
-        request::Topic,
     },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
 };
-use tokio::sync::watch;
+use securanet_test_store::TestStore;
 
 use super::{DomainKey, Signer, header::fields, sign, signature::signed_bytes};
 use crate::outgoing::{
@@ -240,55 +233,13 @@ async fn message_with_oversized_header_is_not_signed() {
     assert_eq!(result, Err(super::SignError::HeaderTooLong));
 }
 
-/// A directory group with DKIM keys.
-struct Directory {
-    keys: Mutex<Vec<DkimKey>>,
-    asked: AtomicU32,
-    changes: watch::Sender<u64>,
-}
-
-impl Store for Directory {
-    fn query(&self, _: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        let Query::Directory(DirectoryQuery::DkimKeys(domain)) = query else { panic!("{query:?}") };
-        self.asked.fetch_add(1, Ordering::Relaxed);
-        let keys = self.keys.lock().unwrap().iter().filter(|key| key.domain == domain).cloned().collect();
-        Box::pin(async { Ok(Answered { answer: Answer::Directory(DirectoryAnswer::DkimKeys(keys)), index: 0 }) })
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        self.changes.subscribe()
-    }
-
-    fn execute(&self, _: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        panic!("unexpected command")
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        panic!("unexpected write")
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        panic!("unexpected read")
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        panic!("unexpected read")
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
-}
-
-fn stored(domain: &str, selector: &str, algorithm: DkimAlgorithm, state: DkimState) -> DkimKey {
-    DkimKey {
-        domain: DomainName::parse(domain).unwrap(),
-        selector: selector.parse().unwrap(),
-        algorithm,
-        private: SigningKey::generate(algorithm).unwrap(),
-        state,
-        created: UnixMillis::new(0),
-    }
+/// Adds a key of example.org.
+fn put_key(store: &TestStore, selector: &str, algorithm: DkimAlgorithm, private: PrivateKey, state: DkimState) {
+    let domain = DomainName::parse("example.org").unwrap();
+    let selector: Selector = selector.parse().unwrap();
+    let put = DirectoryCommand::PutDkimKey { domain: domain.clone(), selector: selector.clone(), algorithm, private };
+    store.change_directory(put);
+    store.change_directory(DirectoryCommand::SetDkimState { domain, selector, state });
 }
 
 fn item(origin: Origin) -> ItemView {
@@ -323,36 +274,41 @@ async fn signers(signer: &Signer, origin: Origin, from: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn active_keys_of_the_author_or_its_parent_sign() {
-    let directory = Arc::new(Directory {
-        keys: Mutex::new(vec![
-            stored("example.org", "e", ED25519, DkimState::Active),
-            stored("example.org", "next", ED25519, DkimState::Published),
-            stored("example.org", "old", RSA, DkimState::Retired),
-            stored("example.org", "r", RSA, DkimState::Active),
-        ]),
-        asked: AtomicU32::new(0),
-        changes: watch::channel(0).0,
-    });
-    let store: Arc<dyn Store> = directory.clone();
-    let signer = Signer::new(StoreClient::new(store));
+    let store = Arc::new(TestStore::new());
+    store.create_domain("example.org");
+    for (selector, algorithm, state) in [
+        ("e", ED25519, DkimState::Active),
+        ("next", ED25519, DkimState::Published),
+        ("old", RSA, DkimState::Retired),
+        ("r", RSA, DkimState::Active),
+    ] {
+        put_key(&store, selector, algorithm, SigningKey::generate(algorithm).unwrap(), state);
+    }
+    let retire = |selector: &str| {
+        store.change_directory(DirectoryCommand::SetDkimState {
+            domain: DomainName::parse("example.org").unwrap(),
+            selector: selector.parse().unwrap(),
+            state: DkimState::Retired,
+        })
+    };
+    let signer = Signer::new(store.client());
     let account = || Origin::Account(AccountId::new(1));
     assert_eq!(signers(&signer, account(), "ann@example.org").await, ["e@example.org", "r@example.org"]);
     assert_eq!(signers(&signer, Origin::Report, "MAILER-DAEMON@mx.example.org").await.len(), 2);
     assert_eq!(signers(&signer, account(), "ann@example.net").await.len(), 0);
-    let asked = directory.asked.load(Ordering::Relaxed);
+    let asked = store.records().queries.len();
     assert_eq!(signers(&signer, account(), "ann@example.org").await.len(), 2);
-    assert_eq!(directory.asked.load(Ordering::Relaxed), asked, "cached");
+    assert_eq!(store.records().queries.len(), asked, "cached");
 
     let forward = Origin::Forward(Address::parse("ann@example.org").unwrap());
     assert_eq!(signers(&signer, forward.clone(), "ceo@example.org").await.len(), 0, "the From field may be forged");
     assert_eq!(signers(&signer, forward, "bob@remote.example").await.len(), 2);
 
-    directory.keys.lock().unwrap().retain(|key| key.selector.as_str() == "r");
-    directory.changes.send_replace(1);
+    retire("e");
     assert_eq!(signers(&signer, account(), "ann@example.org").await, ["r@example.org"], "changes apply at once");
 
-    directory.keys.lock().unwrap()[0].private = PrivateKey::new(vec![1]);
-    directory.changes.send_replace(2);
+    retire("r");
+    put_key(&store, "damaged", RSA, PrivateKey::new(vec![1]), DkimState::Active);
     assert_eq!(signers(&signer, account(), "ann@example.org").await.len(), 0, "mail is sent despite an unusable key");
 }
 

@@ -27,7 +27,7 @@ use securanet_gateway::{
             State,
         },
     },
-    store::{Store, client::StoreClient},
+    store::Store,
 };
 use tokio::{
     task::JoinHandle,
@@ -134,7 +134,7 @@ fn start_elsewhere(store: &Arc<EngineStore>, network: &Arc<FakeNetwork>) -> (Dra
 
 fn worker(store: &Arc<EngineStore>, network: &Arc<FakeNetwork>, settings: WorkerSettings, clock: Clock) -> Worker {
     let names = ReportNames { hostname: "mail.example.org".to_owned() };
-    let client = StoreClient::new(store.clone());
+    let client = store.client();
     let prefers = Arc::new(|_| true);
     Worker {
         parts: Parts {
@@ -468,9 +468,9 @@ async fn a_lease_is_held_only_while_there_is_work() {
     let item = fixture.accept(ann(), &["a@one.example"]).await;
     fixture.ended(item).await;
     sleep(Duration::from_secs(120)).await;
-    let before = fixture.store.commands();
+    let before = fixture.store.commits();
     sleep(Duration::from_secs(3600)).await;
-    assert_eq!(fixture.store.commands(), before, "an idle queue causes no commands");
+    assert_eq!(fixture.store.commits(), before, "an idle queue causes no commands");
     fixture.stop().await;
 }
 

@@ -30,7 +30,7 @@ impl Taken {
     async fn new(recipients: &[&str]) -> Self {
         let store = Arc::new(EngineStore::new());
         let item = accept(&store, ann(), recipients).await;
-        let queue = Queue::new(StoreClient::new(store.clone()), GROUP);
+        let queue = Queue::new(store.client(), GROUP);
         let asked = Instant::now();
         let time_limit = Duration::from_secs(1);
         let granted =
@@ -55,10 +55,10 @@ impl Taken {
             sender.send(intent).await.unwrap();
         }
         drop(sender);
-        let before = self.store.commands();
+        let before = self.store.commits();
         let (_drain, shutdown) = DrainHandle::new();
         let parts = Parts {
-            client: StoreClient::new(self.store.clone()),
+            client: self.store.client(),
             network: Arc::new(FakeNetwork::new(|_| Behavior::Accept)),
             settings: WorkerSettings::default(),
             names: ReportNames { hostname: "mail.example.org".to_owned() },
@@ -68,7 +68,7 @@ impl Taken {
             web_origin: None,
         };
         intents::run(Arc::new(Core::new(parts, shutdown)), IntentWriter::new(self.queue.clone(), dots)).await;
-        self.store.commands() - before
+        self.store.commits() - before
     }
 
     async fn states(&self) -> Vec<State> {

@@ -54,10 +54,10 @@ async fn worker_with_fast_clock_does_not_loop() {
     let ahead = fixture.store.clock();
     let ahead = Arc::new(move || ahead().plus_millis(3_600_000));
     let (drain, second) = start_at(&fixture.store, &fixture.network, WorkerSettings::default(), ahead);
-    let before = fixture.store.commands();
+    let before = fixture.store.commits();
     sleep(Duration::from_secs(20)).await;
     // The first worker renews its lease every two seconds, and the second one considers it expired.
-    let commands = fixture.store.commands() - before;
+    let commands = fixture.store.commits() - before;
     assert!(commands <= 35, "{commands} commands in twenty seconds");
     drain.begin();
     second.await.unwrap();

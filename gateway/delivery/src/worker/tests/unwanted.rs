@@ -33,7 +33,7 @@ async fn next_server_is_asked_for_no_dsn_about_spam() {
 #[tokio::test(start_paused = true)]
 async fn spam_that_waits_for_a_full_quarantine_delays_no_dsn() {
     let fixture = Fixture::new(FakeNetwork::new(|_| Behavior::Reject));
-    let client = StoreClient::new(fixture.store.clone());
+    let client = fixture.store.client();
     let record = Record {
         trace_id: "large".to_owned(),
         message_id: None,

@@ -1,118 +1,39 @@
 //! MTA-STS policies in the directory group of the real engine.
 
-use securanet_engine::Space;
-use securanet_gateway::{
-    model::{
-        Command, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId, UnixMillis,
-        account::AccountRef,
-        directory::{DirectoryCommand, DirectoryQuery},
-        request::{Proposal, Topic},
-        sts::StsPolicyRow,
-    },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client::StoreClient},
-};
-use securanet_kv::{Durability, KeyValue, memory::MemoryStore};
-use tokio::sync::watch;
+use securanet_gateway::model::{StoreError, UnixMillis, directory::DirectoryCommand, sts::StsPolicyRow};
+use securanet_test_store::{Call, TestStore};
 
 use super::{Answer as Said, *};
 
-const SPACE: Space = Space { group: GroupId::DIRECTORY, generation: 0 };
-
-/// An in-memory directory group that can be made unavailable.
-struct Directory {
-    rows: parking_lot::Mutex<MemoryStore>,
-    away: std::sync::atomic::AtomicBool,
-    written: std::sync::atomic::AtomicUsize,
-}
+/// A directory group that can be made unavailable.
+struct Directory(Arc<TestStore>);
 
 impl Directory {
-    fn new() -> Arc<Self> {
-        let directory =
-            Arc::new(Self { rows: parking_lot::Mutex::new(MemoryStore::new()), away: false.into(), written: 0.into() });
-        let initialise =
-            DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 1 };
-        directory.apply(Execute {
-            group: GroupId::DIRECTORY,
-            request: securanet_gateway::store::client::request_id(),
-            deadline: clock::now().plus_millis(1000),
-            commands: vec![Command::Directory(initialise)],
+    fn new() -> Self {
+        Self(Arc::new(TestStore::new()))
+    }
+
+    fn make_unavailable(&self) {
+        self.0.fail(|call| match call {
+            Call::Execute(_) => Some(StoreError::Draining),
+            _ => Some(StoreError::Unavailable("away".to_owned())),
         });
-        directory
     }
 
-    fn apply(&self, request: Execute) -> Vec<securanet_gateway::model::Reply> {
-        let rows = self.rows.lock();
-        let proposal = Proposal { stamp: clock::now(), requests: vec![request] };
-        let applied = securanet_engine::apply(&*rows, SPACE, &proposal).unwrap();
-        rows.write(applied.batch, Durability::Volatile).unwrap();
-        applied.replies.into_iter().next().unwrap()
-    }
-
-    fn set_away(&self, away: bool) {
-        self.away.store(away, std::sync::atomic::Ordering::Relaxed);
-    }
-
-    fn written(&self) -> usize {
-        self.written.load(std::sync::atomic::Ordering::Relaxed)
+    fn written(&self) -> u64 {
+        self.0.records().commits
     }
 
     /// A new process's view of the stored policies.
-    fn memory(self: &Arc<Self>) -> Arc<DirectoryMemory> {
-        Arc::new(DirectoryMemory::new(StoreClient::new(self.clone()), 10))
+    fn memory(&self) -> Arc<DirectoryMemory> {
+        Arc::new(DirectoryMemory::new(self.0.client(), 10))
     }
 
     fn put(&self, fetched: UnixMillis, policy: &str) {
         let domain = DomainName::parse("example.test").unwrap();
-        let (id, text) = ("1".to_owned(), policy.to_owned());
-        let row = StsPolicyRow { domain, id, text, fetched, max_age_seconds: 86_400 };
-        self.apply(Execute {
-            group: GroupId::DIRECTORY,
-            request: securanet_gateway::store::client::request_id(),
-            deadline: clock::now().plus_millis(1000),
-            commands: vec![Command::Directory(DirectoryCommand::PutStsPolicy(row))],
-        });
-    }
-}
-
-impl Store for Directory {
-    fn execute(&self, request: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        Box::pin(async move {
-            if self.away.load(std::sync::atomic::Ordering::Relaxed) {
-                return Err(StoreError::Draining);
-            }
-            self.written.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            Ok(Executed { replies: self.apply(request), index: 0 })
-        })
-    }
-
-    fn query(&self, _: GroupId, query: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        Box::pin(async move {
-            if self.away.load(std::sync::atomic::Ordering::Relaxed) {
-                return Err(StoreError::Unavailable("away".to_owned()));
-            }
-            assert!(matches!(query, Query::Directory(DirectoryQuery::StsPolicy(_))), "{query:?}");
-            Ok(Answered { answer: securanet_engine::answer(&*self.rows.lock(), SPACE, &query).unwrap(), index: 0 })
-        })
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        watch::channel(0).1
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
+        let row =
+            StsPolicyRow { domain, id: "1".to_owned(), text: policy.to_owned(), fetched, max_age_seconds: 86_400 };
+        self.0.change_directory(DirectoryCommand::PutStsPolicy(row));
     }
 }
 
@@ -156,7 +77,7 @@ async fn policy_cache_works_without_the_directory_group() {
     let directory = Directory::new();
     let mut fixture = fixture("mta-sts.example.test").await;
     fixture.restart_with(directory.memory());
-    directory.set_away(true);
+    directory.make_unavailable();
     let known = fixture.policy().await;
     assert!(known.is_some(), "the policy is fetched and applied");
     fixture.suppress();

@@ -44,7 +44,7 @@ async fn rfc_7888_and_3502_several_messages_are_one_commit() {
     client.begin("APPEND Drafts (\\Draft) {3+}\r\na\r\n {3}").await;
     assert_eq!(client.line().await, "+ OK");
     client.send("b\r\n (\\Seen) {3+}\r\nc\r\n\r\n").await;
-    same(&client.answer().await, &["OK [APPENDUID 1000 1:3] Append completed"], "MULTIAPPEND");
+    same(&client.answer().await, &["OK [APPENDUID 1002 1:3] Append completed"], "MULTIAPPEND");
     assert_eq!(server.store.commits(), 1);
 }
 

@@ -8,7 +8,6 @@ use securanet_gateway::{
         tls::TlsSettings,
     },
     login::{Authenticator, LoginSettings},
-    store::client::StoreClient,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 
@@ -31,7 +30,7 @@ impl Server {
 
     pub(crate) fn with(settings: ImapSettings) -> Self {
         let store = Memory::new();
-        let client = StoreClient::new(store.clone());
+        let client = store.client();
         let authenticator = Authenticator::new(client.clone(), LoginSettings::default()).unwrap();
         let (drain, shutdown) = DrainHandle::new();
         Self { store, drain, tls: None, shutdown, imap: Arc::new(Imap::new(client, authenticator, settings)) }

@@ -14,7 +14,7 @@ async fn move_in_steps_returns_one_copyuid_and_all_expunges() {
     let before = server.store.commits();
     let lines = lines(&mut client, "MOVE 1:4500 Archive").await;
     assert_eq!(server.store.commits() - before, 3);
-    assert_eq!(lines[0], "* OK [COPYUID 1000 1:4500 1:4500] Moved UIDs");
+    assert_eq!(lines[0], "* OK [COPYUID 1001 1:4500 1:4500] Moved UIDs");
     assert_eq!(lines[1], "* 4500 EXPUNGE");
     assert_eq!((lines.len(), lines[4501].as_str()), (4502, "OK Move completed"));
     client.check("STATUS Archive (MESSAGES)", &["* STATUS Archive (MESSAGES 4500)", "OK..."]).await;
@@ -27,7 +27,7 @@ async fn step_that_is_too_large_for_the_store_is_split() {
     let mut client = server.inbox().await;
     server.store.limit_requests(6);
     let moved = lines(&mut client, "UID MOVE 1:10 Archive").await;
-    assert_eq!(moved[0], "* OK [COPYUID 1000 1:10 1:10] Moved UIDs");
+    assert_eq!(moved[0], "* OK [COPYUID 1001 1:10 1:10] Moved UIDs");
     client.ok("STORE 1:10 +FLAGS.SILENT (\\Deleted)").await;
     let expunged = lines(&mut client, "EXPUNGE").await;
     assert_eq!((expunged.len(), expunged[10].as_str()), (11, "OK Expunge completed"));
@@ -43,7 +43,7 @@ async fn copy_in_steps_returns_one_copyuid() {
     server.store.fill(5001);
     let mut client = server.inbox().await;
     let before = server.store.commits();
-    client.check("COPY 1:* Archive", &["OK [COPYUID 1000 1:5001 1:5001] Copy completed"]).await;
+    client.check("COPY 1:* Archive", &["OK [COPYUID 1001 1:5001 1:5001] Copy completed"]).await;
     assert_eq!(server.store.commits() - before, 4, "one commit to begin and three steps");
     client.check("COPY 1:* Nowhere", &["NO [TRYCREATE] Mailbox doesn't exist"]).await;
 }

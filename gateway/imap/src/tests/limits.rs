@@ -6,10 +6,11 @@ use securanet_gateway::model::{
     Flags, MailboxName, SystemFlags, Uid,
     account::{AccountCommand, FlagChange, UidSet},
 };
+use securanet_test_store::Reads;
 
 use super::{
     Server,
-    store::{Memory, PREFIX, Reads},
+    store::{Memory, PREFIX},
 };
 
 const MESSAGE: &str = "From: ann@example.org\r\nSubject: apples\r\nX-Tag: y\r\n\r\nred and round\r\n";
@@ -31,7 +32,7 @@ fn flag_all(store: &Memory) {
 
 /// Waits until the reads of messages match the condition.
 async fn reads(store: &Memory, what: &str, are: impl Fn(&Reads) -> bool) {
-    let mut reads = store.reads.subscribe();
+    let mut reads = store.reads();
     let waited = tokio::time::timeout(Duration::from_secs(20), reads.wait_for(are)).await;
     assert!(waited.is_ok_and(|reads| reads.is_ok()), "not in time: {what}");
 }
@@ -125,11 +126,11 @@ async fn search_reads_each_message_once_for_a_thousand_keys() {
     let keys = "NOT BODY x HEADER X-Tag y TEXT round ".repeat(300);
     let answer = client.ok(&format!("SEARCH {}", keys.trim_end())).await;
     assert_eq!(answer.lines().next().unwrap().split(' ').count(), 2 + texts, "{answer}");
-    let reads = *server.store.reads.borrow();
+    let reads = *server.store.reads().borrow();
     let all = texts as u64 * (PREFIX.len() + MESSAGE.len()) as u64;
     assert_eq!(reads, Reads { open: 0, opened: texts as u64, bytes: all });
     client.check("SEARCH SUBJECT pears", &["* SEARCH", "OK..."]).await;
-    assert_eq!(server.store.reads.borrow().opened, texts as u64, "the envelope is in the row");
+    assert_eq!(server.store.reads().borrow().opened, texts as u64, "the envelope is in the row");
     let many: String = (0..100).map(|n| format!(" BODY w{n}")).collect();
     client.check(&format!("SEARCH{many}"), &["NO [LIMIT] Too many search strings in one search"]).await;
 }
@@ -144,7 +145,7 @@ async fn fetch_reads_a_header_once_for_all_items() {
     let answer = client.ok(&format!("FETCH 1 ({} RFC822.SIZE)", items.join(" "))).await;
     assert_eq!(answer.matches("Subject: apples\r\n\r\n").count(), 250, "{answer}");
     let header = PREFIX.len() + MESSAGE.find("\r\n\r\n").unwrap() + 4;
-    assert_eq!(server.store.reads.borrow().bytes, header as u64);
+    assert_eq!(server.store.reads().borrow().bytes, header as u64);
 }
 
 #[tokio::test]
@@ -156,7 +157,7 @@ async fn fetch_decodes_a_part_once_for_its_size_and_its_pieces() {
     let answer = client.ok("FETCH 1 (BINARY.SIZE[1] UID BINARY.PEEK[1]<0.3> BINARY.PEEK[1]<2999.9>)").await;
     assert!(answer.contains("BINARY.SIZE[1] 3000") && answer.contains("~{3}\r\nABC"), "{answer}");
     assert!(answer.contains("<2999> ~{1}\r\nC") && answer.contains("UID 1"), "{answer}");
-    assert_eq!(server.store.reads.borrow().bytes, encoded.len() as u64);
+    assert_eq!(server.store.reads().borrow().bytes, encoded.len() as u64);
     let pieces: Vec<String> = (0..17).map(|n| format!("BINARY.PEEK[1]<{n}.1>")).collect();
     assert!(client.ask(&format!("FETCH 1 ({})", pieces.join(" "))).await.starts_with("BAD"));
 }

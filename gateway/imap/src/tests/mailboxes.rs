@@ -39,6 +39,9 @@ async fn rfc_9051_6_3_9_list() {
 async fn rfc_5258_subscriptions_and_recursive_match() {
     let server = Server::new();
     let mut client = server.login().await;
+    for name in ["INBOX", "Archive", "Drafts", "Junk", "Sent", "Trash"] {
+        client.ok(&format!("UNSUBSCRIBE {name}")).await;
+    }
     client.ok("CREATE a/b/c").await;
     client.ok("SUBSCRIBE a/b/c").await;
     client.ok("SUBSCRIBE lost/child").await;
@@ -87,7 +90,7 @@ async fn rfc_5819_and_6154_list_with_status_and_special_use() {
     client
         .check(
             "LIST \"\" INBOX RETURN (SUBSCRIBED CHILDREN STATUS (MESSAGES UNSEEN))",
-            &["* LIST (\\HasNoChildren) \"/\" INBOX", "* STATUS INBOX (MESSAGES 1 UNSEEN 1)", "OK..."],
+            &["* LIST (\\HasNoChildren \\Subscribed) \"/\" INBOX", "* STATUS INBOX (MESSAGES 1 UNSEEN 1)", "OK..."],
         )
         .await;
     let special = client.ok("LIST (SPECIAL-USE) \"\" * RETURN (SPECIAL-USE)").await;
@@ -106,7 +109,8 @@ async fn rfc_9051_6_3_4_create_delete_and_rename() {
     client.check("DELETE nothing", &["NO [NONEXISTENT] Mailbox doesn't exist"]).await;
     client.ok("CREATE a/b").await;
     client.check("DELETE a", &["NO [HASCHILDREN]..."]).await;
-    client.check("RENAME a/b INBOX", &["NO [ALREADYEXISTS]..."]).await;
+    client.check("RENAME a/b INBOX", &["NO [CANNOT]..."]).await;
+    client.check("RENAME a/b Trash", &["NO [ALREADYEXISTS]..."]).await;
     client.check("RENAME a/b c", &["OK Rename completed"]).await;
     client.check("CREATE a//b", &["NO [CANNOT]..."]).await;
     client.check("CREATE \"a*b\"", &["NO [CANNOT]..."]).await;

@@ -1,6 +1,5 @@
-//! Dialogues named by RFC and section, on a small store in memory, and property tests of the parsers.
+//! Dialogues named by RFC and section, on the test store, and property tests of the parsers.
 
-mod account;
 mod append;
 mod client;
 mod clients;

@@ -34,7 +34,7 @@ async fn rfc_7162_3_1_3_conditional_store() {
     client
         .check(
             "STORE 1 +FLAGS (\\Seen)",
-            &["* 1 FETCH (FLAGS (\\Flagged \\Seen \\Recent) MODSEQ (7))", "OK Store completed"],
+            &["* 1 FETCH (FLAGS (\\Flagged \\Seen \\Recent) MODSEQ (6))", "OK Store completed"],
         )
         .await;
 }

@@ -121,7 +121,7 @@ async fn rfc_5182_saved_result() {
     client.check("EXPUNGE", &["* 3 EXPUNGE", "* 1 EXPUNGE", "OK..."]).await;
     client.check("FETCH $ UID", &["OK..."]).await;
     client.check("SEARCH RETURN (SAVE MIN) ALL", &["* ESEARCH (TAG \"a9\") MIN 1", "OK..."]).await;
-    client.check("COPY $ Trash", &["OK [COPYUID 1000 2 1] Copy completed"]).await;
+    client.check("COPY $ Trash", &["OK [COPYUID 1005 2 1] Copy completed"]).await;
     client.check("SEARCH RETURN (SAVE) CHARSET X ALL", &["NO [BADCHARSET..."]).await;
     client.check("FETCH $ UID", &["OK..."]).await;
 }

@@ -90,7 +90,7 @@ async fn rfc_9051_6_3_1_enable_lists_new_extensions() {
     client.check("ENABLE IMAP4rev2", &["* ENABLED IMAP4rev2", "OK Enabled"]).await;
     server.store.deliver("Subject: one\r\n\r\nx\r\n");
     let answer = client.ok("SELECT INBOX").await;
-    assert!(!answer.contains("RECENT") && answer.contains("* LIST () \"/\" INBOX"), "{answer}");
+    assert!(!answer.contains("RECENT") && answer.contains("* LIST (\\Subscribed) \"/\" INBOX"), "{answer}");
 }
 
 #[tokio::test]

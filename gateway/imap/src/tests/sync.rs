@@ -95,17 +95,17 @@ async fn rfc_4315_and_6851_copy_and_move_return_uids() {
     let server = Server::new();
     server.store.fill(3);
     let mut client = server.inbox().await;
-    client.check("COPY 1,3 Trash", &["OK [COPYUID 1000 1,3 1:2] Copy completed"]).await;
+    client.check("COPY 1,3 Trash", &["OK [COPYUID 1005 1,3 1:2] Copy completed"]).await;
     client.check("COPY 1 nowhere", &["NO [TRYCREATE] Mailbox doesn't exist"]).await;
     client.check("UID COPY 77 Trash", &["OK No messages found"]).await;
     client
         .check(
             "MOVE 1:2 Archive",
-            &["* OK [COPYUID 1000 1:2 1:2] Moved UIDs", "* 2 EXPUNGE", "* 1 EXPUNGE", "OK Move completed"],
+            &["* OK [COPYUID 1001 1:2 1:2] Moved UIDs", "* 2 EXPUNGE", "* 1 EXPUNGE", "OK Move completed"],
         )
         .await;
     client
-        .check("UID MOVE 3 Archive", &["* OK [COPYUID 1000 3 3] Moved UIDs", "* 1 EXPUNGE", "OK Move completed"])
+        .check("UID MOVE 3 Archive", &["* OK [COPYUID 1001 3 3] Moved UIDs", "* 1 EXPUNGE", "OK Move completed"])
         .await;
     client.check("STATUS Archive (MESSAGES)", &["* STATUS Archive (MESSAGES 3)", "OK..."]).await;
     client.check("UID SEARCH ALL", &["* SEARCH", "OK..."]).await;

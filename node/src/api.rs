@@ -37,7 +37,7 @@ impl AdminApi {
         let config = Config::load(config_file)?;
         let token_file = config.token_file();
         let token = std::fs::read_to_string(&token_file).map_err(|error| no_token(&token_file, &error))?;
-        let address = crate::addresses::admin(config.addresses_directory()).unwrap_or(config.admin.address);
+        let address = crate::config::addresses::admin(config.addresses_directory()).unwrap_or(config.admin.address);
         Ok(Self {
             http: Client::builder(TokioExecutor::new()).build_http(),
             base: format!("http://{address}"),

@@ -1,77 +1,29 @@
 //! The `securanet` binary: command line, configuration, start and stop of a node, and the [`manual`].
 
-mod addresses;
 mod api;
-mod backend;
-mod blob_maintenance;
 mod break_ins;
-mod check;
 mod cli;
 mod cluster;
 mod commands;
 mod config;
 mod contact;
-mod cpu;
-mod damage;
-mod delivery;
-mod demo;
-mod digest;
-mod disk;
 mod dkim;
-mod dmarc_report;
-mod domain_check;
-mod domain_records;
-mod endpoints;
-mod enrolment;
-mod environment;
-mod folder_names;
+mod enrolments;
 mod forward;
-mod gateway_node;
-mod gateway_problems;
-mod init;
-mod inspection;
-mod listeners;
-mod local_store;
-mod local_submission;
-mod maildir;
 pub mod manual;
-mod mbox;
-mod node_file;
 mod nodes;
-mod open_files;
-mod overview;
-mod own_addresses;
-mod owner;
-mod permissions;
-mod preflight;
-mod probes;
 mod quarantine;
 mod queue;
-mod readiness;
-mod recover;
 mod replace;
-mod replicated_store;
-mod report;
-mod roles;
 mod run;
-mod secrets;
-mod self_signed;
 mod sending;
 mod sendmail;
 mod shipped;
-mod shutdown;
-mod source;
-mod startup;
 mod status;
-mod store_node;
-mod store_service;
-mod survey;
-mod survival;
-mod telemetry;
+mod store;
 mod terminal;
 mod tls_report;
 mod transfer;
-mod transit;
 
 use std::{
     panic::{self, PanicHookInfo},
@@ -83,10 +35,18 @@ use clap::Parser;
 
 use crate::{
     api::AdminApi,
-    cli::{Cli, Command},
-    config::Config,
-    environment::Override,
+    cli::{
+        Cli, Command,
+        accounts::source::command,
+        cluster::{digest, group::recover, preflight, status},
+        domains::{dmarc_report, domain::records},
+        machine::{demo, init, owner},
+    },
+    cluster::joining::join,
+    config::{Config, environment::Override},
+    run::{cpu, gateway::local_submission, permissions},
     sendmail::Called,
+    status::domain_check,
 };
 
 #[global_allocator]
@@ -150,18 +110,16 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Demo(demo) => demo::demo(&demo).await,
         Command::CreateCluster(target) => {
             owner::become_owner(&Config::load(&target.config)?)?;
-            cluster::join::create_cluster(&target.config)
+            join::create_cluster(&target.config)
         }
         Command::Join(cli::Join { token, target }) => {
             owner::become_owner(&Config::load(&target.config)?)?;
-            cluster::join::join(&target.config, &token).await
+            join::join(&target.config, &token).await
         }
         Command::Node { action, target } => nodes::node(&api(&target)?, action).await,
-        Command::Enrolment { action, target } => enrolment::command::run(&api(&target)?, action).await,
+        Command::Enrolment { action, target } => enrolments::run(&api(&target)?, action).await,
         Command::Preflight { level, target } => preflight::preflight(&api(&target)?, level).await,
-        Command::Domain { action: cli::Domain::Dns { name }, target } => {
-            domain_records::print(&target.config, &name).await
-        }
+        Command::Domain { action: cli::Domain::Dns { name }, target } => records::print(&target.config, &name).await,
         Command::Domain { action: cli::Domain::Check { name, address }, target } => {
             domain_check::run(&target.config, &name, address).await
         }
@@ -180,7 +138,7 @@ async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Forward { action, target } => forward::forward(&api(&target)?, action).await,
         Command::SendAs { action, target } => sending::send_as(&api(&target)?, action).await,
         Command::Relay { action, target } => sending::relay(&api(&target)?, action).await,
-        Command::Source { action, target } => source::command::run(&api(&target)?, action).await,
+        Command::Source { action, target } => command::run(&api(&target)?, action).await,
         Command::Password { action, target } => commands::password(&api(&target)?, action).await,
         Command::Mailbox { action, target } => commands::mailbox(&api(&target)?, action).await,
         Command::Policy { action, target } => commands::policy(&api(&target)?, action).await,

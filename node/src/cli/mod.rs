@@ -2,33 +2,13 @@
 //!
 //! A renamed command or flag keeps its old name as a hidden alias.
 
-mod account;
-mod alias;
-mod ban;
-mod contact;
-mod demo;
-mod dkim;
-mod domain;
-mod enrolment;
-mod forward;
-mod group;
-mod held;
-mod join;
-mod list;
-mod mailbox;
-mod node;
-mod package;
-mod password;
-mod policy;
-mod quarantine;
-mod queue;
-mod quota;
-mod relay;
-mod send_as;
-mod source;
+pub(crate) mod accounts;
+pub(crate) mod cluster;
+pub(crate) mod domains;
+pub(crate) mod machine;
+mod mail;
 #[cfg(test)]
 mod tests;
-mod tls_report;
 mod transfer;
 
 use std::{net::SocketAddr, path::PathBuf};
@@ -36,31 +16,41 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::{
-    account::Account,
-    alias::Alias,
-    ban::Ban,
-    contact::{Contact, ContactDetails, ContactFormat},
-    demo::Demo,
-    dkim::{Dkim, DkimAlgorithm},
-    domain::Domain,
-    enrolment::Enrolment,
-    forward::Forward,
-    group::{Group, Recover},
-    held::Held,
-    join::Join,
-    list::List,
-    mailbox::Mailbox,
-    node::Node,
-    package::{Completions, ManPages, Sendmail, Shell},
-    password::Password,
-    policy::Policy,
-    quarantine::Quarantine,
-    queue::{Queue, QueueFilter, QueueSelection},
-    quota::QuotaArgs,
-    relay::Relay,
-    send_as::SendAs,
-    source::{Publish, Source, SourceSettings},
-    tls_report::TlsReport,
+    accounts::{
+        account::Account,
+        alias::Alias,
+        contact::{Contact, ContactDetails, ContactFormat},
+        forward::Forward,
+        list::List,
+        mailbox::Mailbox,
+        password::Password,
+        quota::QuotaArgs,
+        send_as::SendAs,
+        source::{Publish, Source, SourceSettings},
+    },
+    cluster::{
+        enrolment::Enrolment,
+        group::{Group, Recover},
+        join::Join,
+        node::Node,
+    },
+    domains::{
+        dkim::{Dkim, DkimAlgorithm},
+        domain::Domain,
+        tls_report::TlsReport,
+    },
+    machine::{
+        demo::arguments::Demo,
+        package::{Completions, ManPages, Sendmail, Shell},
+    },
+    mail::{
+        ban::Ban,
+        held::Held,
+        policy::Policy,
+        quarantine::Quarantine,
+        queue::{Queue, QueueFilter, QueueSelection},
+        relay::Relay,
+    },
     transfer::{Export, ImapServer, ImapTls, Import},
 };
 
@@ -78,7 +68,7 @@ pub(crate) struct Cli {
 pub(crate) struct Target {
     /// Configuration file of the node; it gives the address of the admin API and the token. Default: node.toml in the
     /// current directory if there is one, else /etc/securanet/node.toml.
-    #[arg(long, short, global = true, env = "SECURANET_CONFIG", default_value_os_t = crate::node_file::default())]
+    #[arg(long, short, global = true, env = "SECURANET_CONFIG", default_value_os_t = crate::config::node_file::default())]
     #[arg(hide_default_value = true)]
     pub(crate) config: PathBuf,
 }
@@ -381,6 +371,6 @@ pub(crate) struct Init {
     #[arg(long)]
     pub(crate) hostname: String,
     /// Data directory of the store; a relative path starts at the directory of the configuration file.
-    #[arg(long, default_value = crate::init::DATA_DIRECTORY)]
+    #[arg(long, default_value = crate::cli::machine::init::DATA_DIRECTORY)]
     pub(crate) data_directory: String,
 }

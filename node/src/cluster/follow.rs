@@ -14,7 +14,7 @@ use securanet_gateway::{
 use tokio::time::timeout;
 
 use super::{homes::Homes, node_list::NodeList};
-use crate::roles::Cluster;
+use crate::config::roles::Cluster;
 
 /// The directory group is read at least this often, in case a notification of a change was lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);

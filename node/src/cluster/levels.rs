@@ -22,7 +22,7 @@ use securanet_gateway::{
 };
 
 use super::reports::Reports;
-use crate::survey::Survey;
+use crate::status::survey::Survey;
 
 /// Pause between polls. It doubles while nothing changes, because a report has some kilobytes.
 const PAUSE_MIN: Duration = Duration::from_millis(250);

@@ -38,24 +38,28 @@ use tokio::{
 use tonic::service::{Routes, interceptor::InterceptedService};
 
 use super::{
-    authority, expulsion,
     homes::Homes,
-    join::{self, Files},
+    joining::{
+        authority,
+        join::{self, Files},
+        renewal::{self, Signer},
+    },
+    leaving::expulsion,
     lifecycle,
     membership::Member,
     node_list::{LinkPeers, NodeList},
     old_copy::OldCopyCheck,
     placer,
-    renewal::{self, Signer},
     reports::{self, Reports},
     service::{Opened, Registrar},
 };
 use crate::{
-    config::Config,
-    damage, replicated_store,
-    report::Reporter,
-    roles,
-    store_service::{StoreService, permission::stores_only},
+    config::{Config, roles},
+    status::report::Reporter,
+    store::{
+        damage, replicated_store,
+        store_service::{StoreService, permission::stores_only},
+    },
 };
 
 /// Interval between log lines while the start waits.

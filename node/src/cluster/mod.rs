@@ -2,14 +2,13 @@
 //!
 //! The data directory of a store records its membership ([`membership`]). The directory group (group 0) stores the list of all
 //! nodes. Each node keeps a copy of it on disk ([`node_list`]), so that it can reach the others before it can read group 0.
-//! Every store can sign node certificates with the key of the cluster's CA, which is stored in group 0 ([`authority`]).
+//! Every store can sign node certificates with the key of the cluster's CA, which is stored in group 0 ([`joining::authority`]).
 
-pub(crate) mod authority;
-pub(crate) mod call;
-pub(crate) mod expulsion;
+mod call;
 pub(crate) mod follow;
 pub(crate) mod homes;
-pub(crate) mod join;
+pub(crate) mod joining;
+pub(crate) mod leaving;
 pub(crate) mod levels;
 pub(crate) mod lifecycle;
 pub(crate) mod member;
@@ -17,10 +16,5 @@ pub(crate) mod membership;
 pub(crate) mod node_list;
 mod old_copy;
 mod placer;
-mod quorum;
-pub(crate) mod renewal;
 pub(crate) mod reports;
 pub(crate) mod service;
-pub(crate) mod short_lived;
-pub(crate) mod stop_permit;
-mod two_sites;

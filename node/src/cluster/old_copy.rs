@@ -209,7 +209,7 @@ fn lost_entry(own: &GroupStatus, leader: &GroupReport) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{overview::tests::reports, readiness::tests::status};
+    use crate::status::{overview::tests::reports, readiness::tests::status};
 
     /// A process that started with `at_start` synced writes, and has `now`.
     fn process(folder: &Path, replica: u64, (at_start, now): (u64, u64)) -> OldCopyCheck {

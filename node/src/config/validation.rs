@@ -4,8 +4,8 @@ use std::path::Path;
 
 use securanet_raft::CACHE_BYTES_MIN;
 
-use super::{Config, ConfigError, Listener, ListenerProtocol, Tls};
-use crate::{
+use super::{
+    Config, ConfigError, Listener, ListenerProtocol, Tls,
     check::{self, InvalidValue},
     inspection, roles,
 };
@@ -90,7 +90,9 @@ impl Config {
         if listener.protocol == ListenerProtocol::Lmtp && listener.address.port() == 25 {
             return wrong("address", "LMTP on port 25".to_owned(), "use another port (RFC 2033 section 5)");
         }
-        if let Some(given) = listener.advertise.as_ref().filter(|given| crate::endpoints::parse(given).is_none()) {
+        if let Some(given) =
+            listener.advertise.as_ref().filter(|given| crate::config::endpoints::parse(given).is_none())
+        {
             return wrong(
                 "advertise",
                 format!("{given:?} is not a host name"),

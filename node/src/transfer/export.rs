@@ -1,4 +1,4 @@
-//! Export of an account to a Maildir, from which [`super::import`] restores the same mailboxes and messages.
+//! Export of an account to a Maildir, from which [`crate::transfer::import`] restores the same mailboxes and messages.
 //!
 //! A repeated export fetches only new messages and updates the flags of the others.
 
@@ -14,13 +14,16 @@ use anyhow::Context;
 use indicatif::ProgressBar;
 use serde_json::Value;
 
-use super::{account::Account, books, local::EXPORTED, progress, summary::print_some};
-use crate::{
-    api::AdminApi,
-    cli::Export,
+use super::{
+    account::Account,
+    books,
     folder_names::Folders,
+    local::EXPORTED,
     maildir::{Extra, Extras, Keywords, Subscriptions, maildir_flags, without_flags},
+    progress,
+    summary::print_some,
 };
+use crate::{api::AdminApi, cli::Export};
 
 /// `securanet export`
 pub(crate) async fn export(export: Export) -> anyhow::Result<()> {

@@ -6,15 +6,14 @@ use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
-    flags, progress,
-    target::{Incoming, Target},
-};
-use crate::{
-    cli::Import,
+    flags,
     folder_names::Allowed,
     maildir::{self, Folder},
     mbox::{self, Mbox},
+    progress,
+    target::{Incoming, Target},
 };
+use crate::cli::Import;
 
 /// Contained in the names of exported messages.
 pub(super) const EXPORTED: &str = ".securanet";

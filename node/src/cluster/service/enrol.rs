@@ -15,7 +15,7 @@ use securanet_wire::enrolment::{
 };
 
 use super::{Refused, Registrar, nodes};
-use crate::cluster::{authority, lifecycle, member::query_local_directory, quorum::Quorum, reports};
+use crate::cluster::{joining::authority, leaving::quorum::Quorum, lifecycle, member::query_local_directory, reports};
 
 impl Registrar {
     /// Proves that this store is a member and knows the secret. It needs no majority.

@@ -10,7 +10,7 @@ use securanet_gateway::model::SpecialUse;
 use securanet_imap::grammar::utf7;
 
 use super::value::{Value, Values};
-use crate::folder_names::Allowed;
+use crate::transfer::folder_names::Allowed;
 
 /// Names of special-use folders without the extension, in the languages of Outlook, Apple Mail and Thunderbird.
 const KNOWN: [(SpecialUse, &[&str]); 5] = [

@@ -10,7 +10,7 @@ use super::{
     login::{Login, LoginError},
     value::{Value, condition, fetch},
 };
-use crate::mbox::date;
+use crate::transfer::mbox::date;
 
 /// A selected folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,0 +1,640 @@
+//! The node's configuration file (`node.toml`): settings of this machine only. All others are stored in the directory group.
+//!
+//! An error names the file, the key and the remedy. Unknown keys are errors, so that a typo does not silently leave a default
+//! in place.
+
+pub(crate) mod addresses;
+mod check;
+pub(crate) mod delivery;
+pub(crate) mod endpoints;
+pub(crate) mod enrolment;
+pub(crate) mod environment;
+pub(crate) mod inspection;
+pub(crate) mod node_file;
+mod own_addresses;
+pub(crate) mod roles;
+mod secrets;
+mod validation;
+
+use std::{
+    env,
+    ffi::OsString,
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use securanet_gateway::{any_letter_case, model::DomainName};
+use securanet_imap::MESSAGE_LIST_CACHE_BYTES;
+use securanet_raft::CACHE_BYTES;
+use serde::Deserialize;
+use toml::de::{DeTable, Deserializer};
+
+use self::{
+    check::InvalidValue,
+    delivery::Delivery,
+    enrolment::Enrolment,
+    environment::{InvalidVariable, Override},
+    roles::{Cluster, Role},
+};
+use crate::run::shutdown::ShutdownSettings;
+
+/// The configuration of one node.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Config {
+    /// The hostname in greetings, EHLO and Received fields; default: the hostname of this machine.
+    #[serde(default = "machine_name")]
+    pub(crate) hostname: DomainName,
+    /// The roles of the node; default: store and gateway.
+    #[serde(default = "roles::all")]
+    pub(crate) roles: Vec<Role>,
+    /// The data directory of a store; a gateway has none.
+    pub(crate) data_directory: Option<PathBuf>,
+    /// The directory for the files that a gateway without a store writes: `addresses.json` and, unless other keys name their
+    /// places, the admin token and the folder `cluster`. Default: the folder of `admin.token_file`.
+    pub(crate) state_directory: Option<PathBuf>,
+    /// Networks whose connections to any listener begin with a PROXY header, besides the listener's own `proxy_networks`.
+    #[serde(default)]
+    pub(crate) proxy_networks: Vec<ipnet::IpNet>,
+    /// Membership in a cluster; none for a single node.
+    pub(crate) cluster: Option<Cluster>,
+    /// The node creates or joins its cluster by itself; without this table it needs a command for that.
+    pub(crate) enrolment: Option<Enrolment>,
+    /// What the node does after SIGTERM, before it closes its listeners.
+    #[serde(default)]
+    pub(crate) shutdown: ShutdownSettings,
+    /// Limits of the store.
+    #[serde(default)]
+    pub(crate) store: Store,
+    /// The IMAP service of a gateway.
+    #[serde(default)]
+    pub(crate) imap: Imap,
+    /// The admin API.
+    #[serde(default)]
+    pub(crate) admin: Admin,
+    /// A listener for probes and metrics only.
+    #[serde(default)]
+    pub(crate) probes: Probes,
+    /// Delivery of outbound mail.
+    #[serde(default)]
+    pub(crate) delivery: Delivery,
+    /// Checks of incoming mail.
+    #[serde(default)]
+    pub(crate) inspection: crate::config::inspection::Inspection,
+    /// External filters for viruses and spam, in the order in which milters are called.
+    #[serde(default)]
+    pub(crate) filter: Vec<securanet_inspection::filter::FilterSettings>,
+    /// The log.
+    #[serde(default)]
+    pub(crate) log: Log,
+    /// TLS certificates; the first one is for clients that send no server name (SNI).
+    #[serde(default)]
+    pub(crate) certificate: Vec<Certificate>,
+    /// The listeners for clients.
+    #[serde(default)]
+    pub(crate) listener: Vec<Listener>,
+    /// Where the machine's own users submit mail; not in the file.
+    #[serde(skip)]
+    pub(crate) sendmail_socket: Option<PathBuf>,
+    /// Settings that come from environment variables.
+    #[serde(skip)]
+    pub(crate) overrides: Vec<Override>,
+}
+
+/// Limits of the store.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Store {
+    /// Number of shards, fixed when the cluster is created; 1 to 64.
+    pub(crate) shards: u32,
+    /// Maximum message size in bytes; 64 KiB to 1 GiB.
+    pub(crate) message_size_bytes_max: u64,
+    /// Memory for messages in transit, in bytes; at least the maximum message size and 16 MiB.
+    pub(crate) transit_memory_bytes_max: u64,
+    /// Free disk space below which the store accepts no mail; reading still works.
+    pub(crate) disk_reserve_bytes: u64,
+    /// Total size of the block caches of the store's three databases, in bytes; 16 MiB to 1 TiB.
+    pub(crate) cache_bytes: usize,
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self {
+            shards: 8,
+            message_size_bytes_max: 50 << 20,
+            transit_memory_bytes_max: 256 << 20,
+            disk_reserve_bytes: 1 << 30,
+            cache_bytes: CACHE_BYTES,
+        }
+    }
+}
+
+/// The IMAP service of a gateway.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Imap {
+    /// Memory for the message lists of recently opened mailboxes, in bytes: 20 for each message. 0 disables the cache.
+    pub(crate) message_list_cache_bytes: usize,
+}
+
+impl Default for Imap {
+    fn default() -> Self {
+        Self { message_list_cache_bytes: MESSAGE_LIST_CACHE_BYTES }
+    }
+}
+
+/// The admin API.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Admin {
+    /// The address on which it listens; it should be on loopback.
+    pub(crate) address: SocketAddr,
+    /// The file with its bearer token, created if missing; default: `admin-token` in the data or state directory.
+    pub(crate) token_file: Option<PathBuf>,
+    /// Permitted Host names of requests besides loopback, `hostname` and `address`, for example those of a reverse proxy.
+    pub(crate) hosts: Vec<DomainName>,
+}
+
+impl Default for Admin {
+    fn default() -> Self {
+        Self { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8025), token_file: None, hosts: Vec::new() }
+    }
+}
+
+/// A listener for probes and metrics only. It serves `/livez`, `/startedz`, `/readyz` and `/metrics` to all clients, and opens
+/// before the store does.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Probes {
+    /// The address on which it listens, such as `0.0.0.0:8026`. Default: no such listener.
+    pub(crate) address: Option<SocketAddr>,
+}
+
+/// The log.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Log {
+    /// Format of the lines.
+    pub(crate) format: LogFormat,
+    /// A filter such as `info` or `info,securanet_smtp=debug`; default `info`.
+    pub(crate) filter: Option<String>,
+}
+
+/// Format of log lines.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(remote = "Self", rename_all = "lowercase")]
+pub(crate) enum LogFormat {
+    /// Readable text.
+    #[default]
+    Human,
+    /// One JSON object per line.
+    Json,
+}
+
+/// A certificate and its key.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Certificate {
+    /// The name by which listeners refer to it.
+    pub(crate) name: String,
+    /// PEM: the certificate, then its chain.
+    pub(crate) certificate_file: PathBuf,
+    /// PEM: the private key.
+    pub(crate) key_file: PathBuf,
+}
+
+/// The protocol of a listener.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(remote = "Self", rename_all = "lowercase")]
+pub(crate) enum ListenerProtocol {
+    /// SMTP for other mail servers.
+    Smtp,
+    /// LMTP for the operator's own relays (RFC 2033: never on port 25).
+    Lmtp,
+    /// Message submission (RFC 6409) for authenticated users and permitted devices.
+    Submission,
+    /// IMAP.
+    Imap,
+    /// POP3.
+    Pop3,
+    /// HTTPS for CardDAV and the automatic set-up of mail programs; its TLS is implicit unless it is `none`.
+    Https,
+    /// LDAP for searches in the address books.
+    Ldap,
+}
+
+/// TLS mode of a listener.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(remote = "Self", rename_all = "lowercase")]
+pub(crate) enum Tls {
+    /// Optional: STARTTLS or STLS.
+    #[default]
+    Starttls,
+    /// From the first byte.
+    Implicit,
+    /// No TLS.
+    None,
+}
+
+/// Handling of a bare LF or CR in message content by SMTP and LMTP.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(remote = "Self", rename_all = "lowercase")]
+pub(crate) enum BareNewline {
+    /// It is replaced by CRLF.
+    #[default]
+    Normalise,
+    /// The message is refused with 550 5.6.11.
+    Reject,
+}
+
+any_letter_case!(LogFormat, ListenerProtocol, Tls, BareNewline);
+
+/// A listener for clients.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Listener {
+    /// Its name in logs and metrics.
+    pub(crate) name: String,
+    /// Its protocol.
+    pub(crate) protocol: ListenerProtocol,
+    /// Its address; with port 0 the system chooses the port.
+    pub(crate) address: SocketAddr,
+    /// The name by which clients reach it, as `host` or `host:port`, for their automatic set-up and for `securanet domain
+    /// dns`. Set it behind a load balancer. Default: `hostname` and the port of `address`.
+    pub(crate) advertise: Option<String>,
+    /// Its TLS mode.
+    #[serde(default)]
+    pub(crate) tls: Tls,
+    /// The names of its certificates; empty: all.
+    #[serde(default)]
+    pub(crate) certificates: Vec<String>,
+    /// Whether it requests a TLS certificate from clients, to recognise devices (submission) or Exchange (smtp).
+    #[serde(default)]
+    pub(crate) client_certificates: bool,
+    /// Networks whose connections begin with a PROXY header (v1 or v2).
+    #[serde(default)]
+    pub(crate) proxy_networks: Vec<ipnet::IpNet>,
+    /// Networks whose clients may log in without TLS.
+    #[serde(default)]
+    pub(crate) trusted_networks: Vec<ipnet::IpNet>,
+    /// Maximum number of connections.
+    #[serde(default = "connections_max")]
+    pub(crate) connections_max: usize,
+    /// Maximum number of connections from one address; default: [`Listener::per_address_max`].
+    pub(crate) connections_per_address_max: Option<usize>,
+    /// Maximum number of these that are not authenticated, for protocols with a login.
+    #[serde(default = "unauthenticated_per_address_max")]
+    pub(crate) unauthenticated_per_address_max: usize,
+    /// Handling of a bare LF or CR in message content.
+    #[serde(default)]
+    pub(crate) bare_newline: BareNewline,
+    /// Networks to which the other handling applies.
+    #[serde(default)]
+    pub(crate) bare_newline_exceptions: Vec<ipnet::IpNet>,
+}
+
+fn connections_max() -> usize {
+    10_000
+}
+
+/// Clients log in within a second and then no longer count. So this is enough for an office whose clients all reconnect at once,
+/// and an attacker with as many idle connections uses only about 10 MB.
+fn unauthenticated_per_address_max() -> usize {
+    200
+}
+
+/// Other mail servers open tens of connections from one address. Postfix opens 20 to one destination, and accepts 50 from one
+/// address.
+const SERVER_CONNECTIONS_MAX: usize = 200;
+/// Enough for an office with 400 users behind one address (NAT): mail programs open up to five connections each.
+const OFFICE_CONNECTIONS_MAX: usize = 2000;
+
+impl Listener {
+    /// Maximum number of connections from one address. By default it is at most half of all connections, except for LMTP, whose
+    /// only client may be one relay.
+    pub(crate) fn per_address_max(&self) -> usize {
+        let half = (self.connections_max / 2).max(1);
+        self.connections_per_address_max.unwrap_or(match self.protocol {
+            ListenerProtocol::Lmtp => self.connections_max,
+            ListenerProtocol::Smtp => half.min(SERVER_CONNECTIONS_MAX),
+            _ => half.min(OFFICE_CONNECTIONS_MAX),
+        })
+    }
+
+    /// Maximum number of these that are not authenticated.
+    pub(crate) fn unauthenticated_max(&self) -> usize {
+        match self.protocol {
+            ListenerProtocol::Smtp | ListenerProtocol::Lmtp => usize::MAX,
+            _ => self.unauthenticated_per_address_max,
+        }
+    }
+}
+
+#[allow(clippy::expect_used, reason = "localhost is a domain name")]
+fn machine_name() -> DomainName {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    DomainName::parse(name.trim()).unwrap_or_else(|_| DomainName::parse("localhost").expect("a domain name"))
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "run this as root or as the user that runs the node; to permit it for that user's group, run \
+             `chgrp securanet` on the file and its folder"
+        }
+        _ => "use --config to name the configuration file",
+    }
+}
+
+/// An error in a configuration file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigError {
+    /// The file cannot be read.
+    #[error("{path}: {error}; {}", remedy(error))]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The error of the system.
+        error: io::Error,
+    },
+    /// Not TOML, an unknown key, or a value of the wrong type.
+    #[error("{path}: {message}")]
+    Syntax {
+        /// The file.
+        path: PathBuf,
+        /// Line, column and reason.
+        message: String,
+    },
+    /// An invalid value.
+    #[error("{path}: {key}: {problem}; {remedy}")]
+    Value {
+        /// The file.
+        path: PathBuf,
+        /// The path of the key.
+        key: String,
+        /// The problem.
+        problem: String,
+        /// The remedy.
+        remedy: String,
+    },
+    /// An invalid environment variable.
+    #[error(transparent)]
+    Environment(#[from] InvalidVariable),
+}
+
+impl Config {
+    /// Reads and checks a file, with the settings in this process's environment. Relative paths in it start at the file's
+    /// folder.
+    pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
+        Self::load_with(path, |variable| env::var_os(variable))
+    }
+
+    /// The same, with another environment.
+    pub(crate) fn load_with(path: &Path, variable: impl Fn(&str) -> Option<OsString>) -> Result<Self, ConfigError> {
+        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::File { path: path.to_owned(), error })?;
+        let mut config = Self::parse(path, &text, environment::overrides(variable)?)?;
+        config.resolve_paths(path.parent().unwrap_or(Path::new(".")));
+        if let Err(InvalidValue { key, problem, remedy }) = secrets::read(&mut config.delivery.routing) {
+            return Err(ConfigError::Value { path: path.to_owned(), key: format!("delivery.{key}"), problem, remedy });
+        }
+        for listener in &mut config.listener {
+            listener.proxy_networks.extend(&config.proxy_networks);
+            if (listener.protocol, listener.tls) == (ListenerProtocol::Https, Tls::Starttls) {
+                listener.tls = Tls::Implicit;
+            }
+        }
+        config.delivery.set_hostname(&config.hostname);
+        let is_mx = |listener: &&Listener| listener.protocol == ListenerProtocol::Smtp;
+        config.delivery.add_own_addresses(config.listener.iter().filter(is_mx).map(|listener| listener.address.ip()));
+        config.check(path)?;
+        Ok(config)
+    }
+
+    fn parse(path: &Path, text: &str, overrides: Vec<Override>) -> Result<Self, ConfigError> {
+        let parsed = DeTable::parse(text).and_then(|mut file| {
+            environment::apply(file.get_mut(), &overrides);
+            Self::deserialize(Deserializer::from(file))
+        });
+        let config = parsed.map_err(|mut error| {
+            // With the text, the error shows its line.
+            error.set_input(Some(text));
+            ConfigError::Syntax { path: path.to_owned(), message: error.to_string() }
+        })?;
+        Ok(Self { overrides, ..config })
+    }
+
+    fn resolve_paths(&mut self, folder: &Path) {
+        for directory in [&mut self.data_directory, &mut self.state_directory].into_iter().flatten() {
+            *directory = folder.join(&directory);
+        }
+        if let Some(cluster) = &mut self.cluster {
+            cluster.resolve_paths(folder);
+        }
+        self.enrolment.iter_mut().for_each(|enrolment| enrolment.resolve_paths(folder));
+        self.admin.token_file = self.admin.token_file.take().map(|file| folder.join(file));
+        for file in self.filter.iter_mut().filter_map(|filter| filter.password_file.as_mut()) {
+            *file = folder.join(&file);
+        }
+        for certificate in &mut self.certificate {
+            certificate.certificate_file = folder.join(&certificate.certificate_file);
+            certificate.key_file = folder.join(&certificate.key_file);
+        }
+        let dns = &mut self.delivery.dns;
+        let client = &mut self.delivery.client;
+        let logins = self.delivery.routing.routes.iter_mut().filter_map(|route| route.login.as_mut());
+        let passwords = logins.filter_map(|login| login.password_file.as_mut());
+        for file in [&mut dns.trust_anchor, &mut client.roots].into_iter().flatten().chain(passwords) {
+            *file = folder.join(&file);
+        }
+    }
+
+    /// Whether the node stores mail.
+    pub(crate) fn is_store(&self) -> bool {
+        self.roles.contains(&Role::Store)
+    }
+
+    /// Whether the node serves clients.
+    pub(crate) fn is_gateway(&self) -> bool {
+        self.roles.contains(&Role::Gateway)
+    }
+
+    /// The file with the admin token.
+    pub(crate) fn token_file(&self) -> PathBuf {
+        let in_own = || self.own_directory().unwrap_or(Path::new("")).join("admin-token");
+        self.admin.token_file.clone().unwrap_or_else(in_own)
+    }
+
+    /// The directory for all files that the node writes, if there is one.
+    pub(crate) fn own_directory(&self) -> Option<&Path> {
+        self.data_directory.as_deref().or(self.state_directory.as_deref())
+    }
+
+    /// The folder for [`crate::config::addresses`]: the node's own directory, or for a gateway without one the folder of its admin token.
+    pub(crate) fn addresses_directory(&self) -> &Path {
+        let of_token = || self.admin.token_file.as_deref().and_then(Path::parent);
+        self.own_directory().or_else(of_token).unwrap_or(Path::new("."))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(text: &str) -> String {
+        let folder = tempfile::tempdir().expect("folder");
+        let path = folder.path().join("node.toml");
+        std::fs::write(&path, text).expect("file");
+        match Config::load(&path) {
+            Ok(_) => "none".to_owned(),
+            Err(error) => error.to_string().replace(&format!("{}/", folder.path().display()), ""),
+        }
+    }
+
+    #[test]
+    fn data_directory_is_the_only_required_key() {
+        assert_eq!(problem("data_directory = \"data\""), "none");
+    }
+
+    #[test]
+    fn error_names_key_and_remedy() {
+        let cases = [
+            ("", "data_directory"),
+            ("data_directory = \"d\"\nhostnam = \"x\"", "unknown field `hostnam`"),
+            ("data_directory = \"d\"\n[store]\nshards = 65", "store.shards: 65 is out of range; give 1 to 64"),
+            ("data_directory = \"d\"\n[store]\nmessage_size_bytes_max = 1", "store.message_size_bytes_max"),
+            (
+                "data_directory = \"d\"\n[store]\ncache_bytes = 128",
+                "store.cache_bytes: 128 is out of range; give 16777216",
+            ),
+            ("data_directory = \"d\"\n[store]\ntransit_memory_bytes_max = 1", "give at least 69206016"),
+            (
+                "data_directory = \"d\"\n[delivery.worker]\nconnections_max = 0",
+                "delivery.worker.connections_max: 0 is out of range; give 1 to 10000",
+            ),
+            ("data_directory = \"d\"\n[delivery]\nenable = true", "unknown field `enable`"),
+            (
+                "data_directory = \"d\"\n[[certificate]]\nname = \"a\"\ncertificate_file = \"no.pem\"\nkey_file = \"no.pem\"",
+                "certificate[0].certificate_file: no.pem",
+            ),
+            (
+                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"lmtp\"\naddress = \"127.0.0.1:25\"\ntls = \"none\"",
+                "listener[0] (mx).address: LMTP on port 25; use another port",
+            ),
+            (
+                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"smtp\"\naddress = \"127.0.0.1:2525\"",
+                "listener[0] (mx).tls: TLS needs a certificate",
+            ),
+            (
+                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"smtps\"\naddress = \"127.0.0.1:2525\"",
+                "unknown variant `smtps`, expected one of `smtp`, `lmtp`, `submission`, `imap`, `pop3`",
+            ),
+            ("data_directory = \"d\"\n[admin]\nhosts = [\"a b\"]", "is not a domain name"),
+        ];
+        for (text, expected) in cases {
+            let problem = problem(text);
+            assert!(problem.contains(expected), "{text:?} gave {problem:?}, not {expected:?}");
+        }
+    }
+
+    #[test]
+    fn one_address_gets_at_most_half_of_the_connections_by_default() {
+        let listener = |more: &str| -> Listener {
+            toml::from_str(&format!("name = \"a\"\naddress = \"127.0.0.1:0\"\n{more}")).expect("a listener")
+        };
+        let cases = [
+            ("protocol = \"smtp\"", 200, usize::MAX),
+            ("protocol = \"imap\"", 2000, 200),
+            ("protocol = \"submission\"\nconnections_max = 100", 50, 200),
+            ("protocol = \"lmtp\"\nconnections_max = 20", 20, usize::MAX),
+            ("protocol = \"pop3\"\nconnections_per_address_max = 5000\nunauthenticated_per_address_max = 9", 5000, 9),
+        ];
+        for (text, per_address, unauthenticated) in cases {
+            let listener = listener(text);
+            assert_eq!(
+                (listener.per_address_max(), listener.unauthenticated_max()),
+                (per_address, unauthenticated),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn enumerated_value_is_read_in_any_letter_case() {
+        let text = r#"
+            data_directory = "data"
+            roles = ["Store", " GATEWAY "]
+            log = { format = "JSON" }
+            [delivery.routing]
+            families = "IPv4"
+            [[delivery.routing.routes]]
+            name = "smarthost"
+            tls = "DANE "
+            [[listener]]
+            name = "mx"
+            protocol = "SMTP"
+            address = "127.0.0.1:2525"
+            tls = " None"
+            bare_newline = "Reject"
+        "#;
+        let config = Config::parse(Path::new("node.toml"), text, Vec::new()).expect("a valid file");
+        assert_eq!(config.roles, [Role::Store, Role::Gateway]);
+        assert_eq!(config.log.format, LogFormat::Json);
+        let listener = &config.listener[0];
+        assert_eq!((listener.protocol, listener.tls), (ListenerProtocol::Smtp, Tls::None));
+        assert_eq!(listener.bare_newline, BareNewline::Reject);
+        let routing = &config.delivery.routing;
+        assert_eq!(routing.families, securanet_delivery::route::Families::Ipv4);
+        assert_eq!(routing.routes[0].tls, Some(securanet_delivery::route::TlsSetting::Dane));
+    }
+
+    #[test]
+    fn unknown_enumerated_value_is_refused_with_a_list_of_valid_ones() {
+        for (text, expected) in [
+            ("roles = [\"shop\"]", "expected `store` or `gateway`"),
+            ("log.format = \"xml\"", "expected `human` or `json`"),
+            ("delivery.routing.families = \"ipx\"", "expected one of `both`, `ipv4`, `ipv6`"),
+            (
+                "[[delivery.routing.routes]]\nname = \"a\"\ntls = \"yes\"",
+                "expected one of `never`, `opportunistic`, `encrypted`, `verified`, `dane`",
+            ),
+        ] {
+            let problem = problem(&format!("data_directory = \"data\"\n{text}"));
+            assert!(problem.contains(expected), "{text}: {problem}");
+        }
+    }
+
+    #[test]
+    fn nodes_with_different_environments_share_one_file() {
+        let folder = tempfile::tempdir().expect("folder");
+        let path = folder.path().join("node.toml");
+        let text = "data_directory = \"data\"\n[cluster]\naddress = \"0.0.0.0:2600\"\nsite = \"south\"";
+        std::fs::write(&path, text).expect("file");
+        let without = Config::load_with(&path, |_| None).expect_err("no name").to_string();
+        assert!(without.contains("missing field `node`") && without.contains("2 | [cluster]"), "{without}");
+        for node in ["store-0", "store-1"] {
+            let environment = |variable: &str| match variable {
+                "SECURANET_NODE" => Some(node.into()),
+                "SECURANET_SITE" => Some("north".into()),
+                "SECURANET_ADVERTISE" => Some(format!("{node}.stores.mail.svc.cluster.local.:2600").into()),
+                "SECURANET_HOSTNAME" => Some(format!("{node}.example.org").into()),
+                _ => None,
+            };
+            let config = Config::load_with(&path, environment).expect("complete");
+            assert_eq!(config.hostname.as_str(), format!("{node}.example.org"));
+            assert_eq!(config.overrides.len(), 4);
+            let cluster = config.cluster.expect("a member");
+            assert_eq!((cluster.node.as_str(), cluster.site.as_str()), (node, "north"));
+            assert_eq!(cluster.advertised(), Some(format!("{node}.stores.mail.svc.cluster.local.:2600")));
+        }
+        let error = Config::load_with(&path, |variable| (variable == "SECURANET_NODE").then(|| "_".into()));
+        let error = error.expect_err("no name of a node").to_string();
+        assert!(error.starts_with("environment variable SECURANET_NODE: \"_\" is not a valid name"), "{error}");
+    }
+
+    #[test]
+    fn missing_file_is_named_in_the_error() {
+        let error = Config::load(Path::new("/nonexistent/node.toml")).expect_err("no file").to_string();
+        assert!(error.contains("/nonexistent/node.toml") && error.contains("--config"), "{error}");
+    }
+}

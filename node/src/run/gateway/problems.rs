@@ -1,0 +1,152 @@
+//! Adds the problems that only a gateway knows to its status: filters, hidden client addresses, and DNS records of domains.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream};
+use securanet_admin::{Node, NodeStatus, ScrubReport};
+use securanet_gateway::{
+    mail::signing::SigningKey,
+    model::{
+        DomainName, GroupId, ReplicaId, StoreError,
+        directory::{DirectoryAnswer, DirectoryQuery},
+        dkim::{DkimKey, DkimState},
+    },
+    store::{BoxFuture, client::StoreClient},
+};
+use securanet_inspection::sender::Finding;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    config::{
+        Config,
+        inspection::{Defence, gateway_names},
+    },
+    status::domain_check::{self, PublishedKey},
+};
+
+/// Time for the DNS records of all domains. Those that need longer are found by a later request, from the resolver's cache.
+const DOMAINS_TIMEOUT: Duration = Duration::from_secs(2);
+const DOMAINS_AT_ONCE: usize = 16;
+/// Domains with problems that are shown.
+const SHOWN_MAX: usize = 5;
+/// These names and those below them have no public DNS records (RFC 2606, RFC 6762, RFC 8375).
+const RESERVED: [&str; 10] = [
+    "example",
+    "test",
+    "invalid",
+    "localhost",
+    "local",
+    "internal",
+    "home.arpa",
+    "example.com",
+    "example.net",
+    "example.org",
+];
+
+/// A node with a gateway.
+pub(crate) struct WithGateway {
+    node: Arc<dyn Node>,
+    defence: Defence,
+    client: StoreClient,
+    /// The names of the gateways, and the name in EHLO; `None` if this node does not deliver to other domains itself.
+    sender: Option<(Vec<DomainName>, String)>,
+}
+
+impl WithGateway {
+    pub(crate) fn new(node: Arc<dyn Node>, defence: Defence, config: &Config, client: StoreClient) -> Self {
+        let delivery = &config.delivery;
+        let mut smarthosts =
+            delivery.routing.routes.iter().filter(|route| !route.hosts.is_empty() && route.senders.is_empty());
+        let is_direct =
+            delivery.enabled && !smarthosts.any(|route| route.recipient_domains.iter().any(|name| name == "*"));
+        Self {
+            node,
+            defence,
+            client,
+            sender: is_direct.then(|| (gateway_names(config), delivery.client.helo_name.clone())),
+        }
+    }
+
+    async fn domain_problems(&self) -> Vec<String> {
+        let deadline = Instant::now() + DOMAINS_TIMEOUT;
+        let Ok(settings) = timeout_at(deadline, self.defence.protection.settings()).await else { return Vec::new() };
+        let is_reserved = |name: &str| RESERVED.iter().any(|end| format!(".{name}").ends_with(&format!(".{end}")));
+        let domains: Vec<_> = settings.domains().filter(|name| !is_reserved(name)).map(str::to_owned).collect();
+        let checks =
+            stream::iter(domains).map(|name| async move { timeout_at(deadline, self.domain_problem(&name)).await });
+        let found: Vec<_> = checks.buffer_unordered(DOMAINS_AT_ONCE).collect().await;
+        let mut problems: Vec<_> = found.into_iter().flatten().flatten().collect();
+        problems.sort_unstable();
+        if problems.len() > SHOWN_MAX {
+            let more = problems.split_off(SHOWN_MAX).len();
+            problems.push(format!("{more} more domains have problems with their DNS records"));
+        }
+        problems
+    }
+
+    async fn domain_problem(&self, domain: &str) -> Option<String> {
+        let ((names, helo), dns) = (self.sender.as_ref()?, &self.defence.dns);
+        let query = DirectoryQuery::DkimKeys(DomainName::parse(domain).ok()?);
+        let DirectoryAnswer::DkimKeys(keys) = self.client.look_up(query).await.ok()? else { return None };
+        let keys: Vec<_> = keys.iter().filter_map(published).collect();
+        let mut addresses = domain_check::addresses_of(names, dns).await.unwrap_or_default();
+        // Behind NAT the public address is not known here.
+        addresses.retain(|address| {
+            !matches!(address, IpAddr::V4(address) if address.is_private()) && !address.is_loopback()
+        });
+        let findings = domain_check::findings(dns, (domain, &keys), (&addresses, helo)).await;
+        let failed: Vec<_> =
+            findings.into_iter().filter(|(_, one)| matches!(one, Finding::Problem(_))).map(|(what, _)| what).collect();
+        (!failed.is_empty()).then(|| {
+            format!(
+                "other servers may refuse mail of {domain} ({}): run `securanet domain check {domain}`",
+                failed.join(", ")
+            )
+        })
+    }
+}
+
+fn published(key: &DkimKey) -> Option<PublishedKey> {
+    (key.state != DkimState::Retired).then_some(PublishedKey {
+        selector: key.selector.to_string(),
+        name: format!("{}._domainkey.{}", key.selector, key.domain),
+        record: SigningKey::open(key.algorithm, &key.private).ok()?.record().ok()?,
+        is_active: key.state == DkimState::Active,
+    })
+}
+
+impl Node for WithGateway {
+    fn status(&self) -> BoxFuture<'_, Result<NodeStatus, String>> {
+        Box::pin(async {
+            let (status, of_domains) = tokio::join!(self.node.status(), self.domain_problems());
+            let mut status = status?;
+            status.problems.extend(self.defence.filters.iter().flat_map(|filters| filters.problems()));
+            status.problems.extend(self.defence.protection.hidden_clients().into_iter().chain(of_domains));
+            Ok(status)
+        })
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        self.node.ready()
+    }
+
+    fn scrub(&self) -> BoxFuture<'_, Result<ScrubReport, String>> {
+        self.node.scrub()
+    }
+
+    fn metrics(&self) -> String {
+        self.node.metrics()
+    }
+
+    fn routes(&self) -> Option<Vec<String>> {
+        self.node.routes()
+    }
+
+    fn votes_of(&self, replica: ReplicaId) -> BoxFuture<'_, Result<Vec<u32>, String>> {
+        self.node.votes_of(replica)
+    }
+
+    fn hand_over(&self, group: GroupId, to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.node.hand_over(group, to)
+    }
+}

@@ -1,0 +1,130 @@
+//! The admin API's view of a node that is only a gateway. It has no groups and no data, and collects the status from the stores.
+
+use std::{sync::Arc, time::Duration};
+
+use metrics_exporter_prometheus::PrometheusHandle;
+use securanet_admin::{Node, NodeStatus, ScrubReport};
+use securanet_gateway::{
+    link::Identity,
+    listener::connection::Shutdown,
+    model::{
+        GroupId, ReplicaId, StoreError,
+        directory::{DirectoryAnswer, DirectoryQuery},
+        level::Level,
+        lifecycle::Lifecycle,
+        nodes,
+    },
+    store::{BoxFuture, Store, client::StoreClient, remote::RemoteStore},
+};
+use tokio::time::timeout;
+
+use super::overview::{Overview, votes_of};
+use crate::cluster::{
+    node_list::{LinkPeers, NodeList},
+    reports::{self, Reports},
+};
+
+/// Time to wait for the node list, which needs a leader of the directory group.
+const NODES_PATIENCE: Duration = Duration::from_secs(1);
+
+/// This node, for the admin API.
+pub(crate) struct GatewayNode {
+    /// Its hostname.
+    pub(crate) hostname: String,
+    /// Its name in the cluster, and the cluster's id.
+    pub(crate) identity: Arc<Identity>,
+    /// Its connections to the stores.
+    pub(crate) store: Arc<RemoteStore>,
+    /// Its copy of the node list.
+    pub(crate) node_list: Arc<NodeList>,
+    /// Connections for requests to single stores.
+    pub(crate) peers: Arc<LinkPeers>,
+    /// Its metrics.
+    pub(crate) metrics: PrometheusHandle,
+    /// The names of its delivery routes; none if it does not deliver.
+    pub(crate) routes: Option<Vec<String>>,
+    /// Tells whether it is draining.
+    pub(crate) shutdown: Shutdown,
+}
+
+impl GatewayNode {
+    async fn gather(&self) -> NodeStatus {
+        let (reports, nodes, lifecycle) = tokio::join!(self.store_reports(), self.nodes(), self.lifecycle());
+        let overview = Overview::of(Some(self.identity.node.as_str()), &reports, &nodes, &lifecycle);
+        let mut problems = overview.problems;
+        problems.extend(self.store.unreachable().iter().map(|store| format!("store {store} cannot be reached")));
+        problems.extend(self.store.accepting().err().map(|error| error.to_string()));
+        NodeStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster: self.identity.cluster.to_string(),
+            hostname: self.hostname.clone(),
+            problems,
+            disk_free_bytes: 0,
+            disk_reserve_bytes: 0,
+            data_bytes: 0,
+            survives: (!overview.groups.is_empty()).then_some(overview.survives),
+            nodes: overview.nodes,
+            groups: overview.groups,
+        }
+    }
+
+    /// Requests the reports of all stores.
+    async fn store_reports(&self) -> Reports {
+        reports::request(&*self.peers, self.node_list.store_names().into_iter().map(String::from)).await
+    }
+
+    /// Short-lived gateways and stopped stores; none if the stores do not respond or may not know the query.
+    async fn lifecycle(&self) -> Lifecycle {
+        if self.store.level(GroupId::DIRECTORY) < Level::LIFECYCLE {
+            return Lifecycle::default();
+        }
+        let client = StoreClient::new(self.store.clone());
+        match timeout(NODES_PATIENCE, client.query_directory(DirectoryQuery::Lifecycle)).await {
+            Ok(Ok(DirectoryAnswer::Lifecycle(lifecycle))) => lifecycle,
+            _ => Lifecycle::default(),
+        }
+    }
+
+    /// The node list from the directory group; if that has no leader, the stores in this gateway's copy.
+    async fn nodes(&self) -> Vec<nodes::Node> {
+        let client = StoreClient::new(self.store.clone());
+        match timeout(NODES_PATIENCE, client.query_directory(DirectoryQuery::Nodes)).await {
+            Ok(Ok(DirectoryAnswer::Nodes(nodes))) => nodes,
+            _ => self.node_list.store_nodes(),
+        }
+    }
+}
+
+impl Node for GatewayNode {
+    fn status(&self) -> BoxFuture<'_, Result<NodeStatus, String>> {
+        Box::pin(async { Ok(self.gather().await) })
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        if self.shutdown.is_draining() {
+            return Err("draining".to_owned());
+        }
+        self.store.accepting().map_err(|error| error.to_string())
+    }
+
+    fn scrub(&self) -> BoxFuture<'_, Result<ScrubReport, String>> {
+        Box::pin(async { Err("a gateway has no data to scrub: run this on a store".to_owned()) })
+    }
+
+    fn metrics(&self) -> String {
+        self.metrics.render()
+    }
+
+    fn votes_of(&self, replica: ReplicaId) -> BoxFuture<'_, Result<Vec<u32>, String>> {
+        Box::pin(async move { votes_of(&self.store_reports().await, replica) })
+    }
+
+    fn hand_over(&self, _group: GroupId, _to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>> {
+        let refused = "a gateway cannot be the leader of a group: send this to the store that is";
+        Box::pin(async { Err(StoreError::Unavailable(refused.to_owned())) })
+    }
+
+    fn routes(&self) -> Option<Vec<String>> {
+        self.routes.clone()
+    }
+}

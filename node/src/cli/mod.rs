@@ -1,57 +1,36 @@
-//! The command line: one file for each noun (`securanet NOUN ACTION`).
+//! The command line (`securanet NOUN ACTION`): one module for each noun, with its arguments and its handler.
 //!
 //! A renamed command or flag keeps its old name as a hidden alias.
 
-pub(crate) mod accounts;
-pub(crate) mod cluster;
-pub(crate) mod domains;
-pub(crate) mod machine;
+mod accounts;
+mod cluster;
+pub(crate) mod dispatch;
+mod domains;
+mod machine;
 mod mail;
 #[cfg(test)]
 mod tests;
 mod transfer;
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-pub(crate) use self::{
+use self::{
     accounts::{
-        account::Account,
-        alias::Alias,
-        contact::{Contact, ContactDetails, ContactFormat},
-        forward::Forward,
-        list::List,
-        mailbox::Mailbox,
-        password::Password,
-        quota::QuotaArgs,
-        send_as::SendAs,
-        source::{Publish, Source, SourceSettings},
+        account::Account, alias::Alias, contact::Contact, forward::Forward, list::List, mailbox::Mailbox,
+        password::Password, send_as::SendAs, source::Source,
     },
-    cluster::{
-        enrolment::Enrolment,
-        group::{Group, Recover},
-        join::Join,
-        node::Node,
-    },
-    domains::{
-        dkim::{Dkim, DkimAlgorithm},
-        domain::Domain,
-        tls_report::TlsReport,
-    },
+    cluster::{enrolment::Enrolment, group::Group, join::Join, node::Node},
+    domains::{dkim::Dkim, domain::Domain, tls_report::TlsReport},
     machine::{
-        demo::arguments::Demo,
-        package::{Completions, ManPages, Sendmail, Shell},
+        demo::Demo,
+        init::Init,
+        package::{Completions, ManPages, Sendmail},
+        run::Run,
     },
-    mail::{
-        ban::Ban,
-        held::Held,
-        policy::Policy,
-        quarantine::Quarantine,
-        queue::{Queue, QueueFilter, QueueSelection},
-        relay::Relay,
-    },
-    transfer::{Export, ImapServer, ImapTls, Import},
+    mail::{ban::Ban, held::Held, policy::Policy, quarantine::Quarantine, queue::Queue, relay::Relay},
+    transfer::{Export, Import},
 };
 
 /// Clustered mail server: SMTP, IMAP and POP3 in front of a replicated store.
@@ -349,28 +328,4 @@ pub(crate) enum Command {
     Completions(Completions),
     /// Write the man pages of all commands into a directory.
     ManPages(ManPages),
-}
-
-/// Arguments of `run`.
-#[derive(Debug, Args)]
-pub(crate) struct Run {
-    /// The node to run.
-    #[command(flatten)]
-    pub(crate) target: Target,
-    /// Send all outbound mail to this server instead of the recipients' servers; for tests.
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) sink: Option<SocketAddr>,
-}
-
-/// Arguments of `init`.
-#[derive(Debug, Args)]
-pub(crate) struct Init {
-    /// Directory for the configuration file and the certificate.
-    pub(crate) directory: PathBuf,
-    /// Public hostname of the node.
-    #[arg(long)]
-    pub(crate) hostname: String,
-    /// Data directory of the store; a relative path starts at the directory of the configuration file.
-    #[arg(long, default_value = crate::cli::machine::init::DATA_DIRECTORY)]
-    pub(crate) data_directory: String,
 }

@@ -1,4 +1,4 @@
-//! Delivery of outbound mail: the `[delivery]` configuration, and the worker that is created from it.
+//! `[delivery]` in the node's file: the settings for outbound mail.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -9,19 +9,15 @@ use anyhow::Context;
 use securanet_delivery::{
     client::{Client, ClientSettings},
     dns::{Dns, DnsSettings},
-    report::ReportNames,
     route::{RouteSettings, Router, RouterSettings, TimesSettings},
     tls::policy::{Policies, PolicySettings},
-    tls_report::{Tally, TlsReportSettings, TlsReporter},
-    worker::{Worker, WorkerSettings},
+    tls_report::{Tally, TlsReportSettings},
+    worker::WorkerSettings,
 };
-use securanet_gateway::{
-    listener::connection::Shutdown, model::DomainName, protection::Protection, store::client::StoreClient,
-};
+use securanet_gateway::{model::DomainName, store::client::StoreClient};
 use serde::Deserialize;
 
 use super::own_addresses;
-use crate::cluster::homes::Homes;
 
 /// The address of a resolver on this machine (RFC 1035 4.2).
 pub(crate) const LOCAL_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
@@ -112,32 +108,6 @@ impl Delivery {
         self.enabled.then(|| routes.map(|route| route.name.clone()).collect())
     }
 
-    /// Creates the worker, and the reporter of TLS results.
-    pub(crate) fn worker(
-        &self,
-        hostname: &DomainName,
-        store: StoreClient,
-        homes: Option<Arc<Homes>>,
-    ) -> anyhow::Result<OutboundDelivery> {
-        let tally = self.tls_reports.enabled.then(|| Arc::new(Tally::default()));
-        let (dns, router, client) = self.parts(Some(store.clone()), tally.clone())?;
-        let hostname = hostname.as_str();
-        let reporter = match tally {
-            Some(tally) => {
-                let means = (dns, &router, self.client.roots.as_deref());
-                let reporter = TlsReporter::new(&self.tls_reports, hostname, tally, store.clone(), means);
-                Some(reporter.context("delivery.tls_reports")?)
-            }
-            None => None,
-        };
-        let names = ReportNames { hostname: hostname.to_owned() };
-        let mut worker = Worker::new(store, router, client, names, self.worker.clone());
-        if let Some(homes) = homes {
-            worker = worker.prefers(move |group| homes.contains(group));
-        }
-        Ok(OutboundDelivery { worker, reporter })
-    }
-
     /// Checks the files that the settings refer to: certificates, trust anchors and the system's resolvers.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         self.tls_reports.check().context("delivery.tls_reports")?;
@@ -157,28 +127,5 @@ impl Delivery {
         let policies = policies.with_tally(tally);
         let router = Router::new(self.routing.clone(), dns.clone(), policies).context("delivery.routing")?;
         Ok((dns, router, client))
-    }
-}
-
-/// The running delivery of outbound mail, and its reports about TLS.
-pub(crate) struct OutboundDelivery {
-    worker: Worker,
-    reporter: Option<TlsReporter>,
-}
-
-impl OutboundDelivery {
-    /// Adds the protection of the gateway, and the origin of its HTTPS listener for links.
-    pub(crate) fn with(self, protection: Arc<Protection>, web_origin: Option<String>) -> Self {
-        Self { worker: self.worker.with_protection(protection).with_web_origin(web_origin), ..self }
-    }
-
-    /// Runs until the node drains.
-    pub(crate) async fn run(self, shutdown: Shutdown) {
-        let report = async {
-            if let Some(reporter) = self.reporter {
-                reporter.run(shutdown.clone()).await;
-            }
-        };
-        tokio::join!(self.worker.run(shutdown.clone()), report);
     }
 }

@@ -10,10 +10,13 @@ pub(crate) mod endpoints;
 pub(crate) mod enrolment;
 pub(crate) mod environment;
 pub(crate) mod inspection;
+mod listener;
 pub(crate) mod node_file;
 mod own_addresses;
 pub(crate) mod roles;
 mod secrets;
+#[cfg(test)]
+mod tests;
 mod validation;
 
 use std::{
@@ -30,6 +33,7 @@ use securanet_raft::CACHE_BYTES;
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 
+pub(crate) use self::listener::{BareNewline, Listener, ListenerProtocol, Tls};
 use self::{
     check::InvalidValue,
     delivery::Delivery,
@@ -37,7 +41,6 @@ use self::{
     environment::{InvalidVariable, Override},
     roles::{Cluster, Role},
 };
-use crate::run::shutdown::ShutdownSettings;
 
 /// The configuration of one node.
 #[derive(Clone, Debug, Deserialize)]
@@ -100,6 +103,18 @@ pub(crate) struct Config {
     /// Settings that come from environment variables.
     #[serde(skip)]
     pub(crate) overrides: Vec<Override>,
+}
+
+/// What the node does after SIGTERM, before it closes its listeners.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct ShutdownSettings {
+    /// A store waits up to this time until no other store is stopping and all groups keep a majority without it; with 0 it
+    /// does not request that permit. Default: 0.
+    pub(crate) permit_wait_seconds: u32,
+    /// The node reports that it is not ready and serves for this time, so that load balancers stop sending it new clients.
+    /// Default: 0.
+    pub(crate) delay_seconds: u32,
 }
 
 /// Limits of the store.
@@ -204,132 +219,7 @@ pub(crate) struct Certificate {
     pub(crate) key_file: PathBuf,
 }
 
-/// The protocol of a listener.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
-#[serde(remote = "Self", rename_all = "lowercase")]
-pub(crate) enum ListenerProtocol {
-    /// SMTP for other mail servers.
-    Smtp,
-    /// LMTP for the operator's own relays (RFC 2033: never on port 25).
-    Lmtp,
-    /// Message submission (RFC 6409) for authenticated users and permitted devices.
-    Submission,
-    /// IMAP.
-    Imap,
-    /// POP3.
-    Pop3,
-    /// HTTPS for CardDAV and the automatic set-up of mail programs; its TLS is implicit unless it is `none`.
-    Https,
-    /// LDAP for searches in the address books.
-    Ldap,
-}
-
-/// TLS mode of a listener.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
-#[serde(remote = "Self", rename_all = "lowercase")]
-pub(crate) enum Tls {
-    /// Optional: STARTTLS or STLS.
-    #[default]
-    Starttls,
-    /// From the first byte.
-    Implicit,
-    /// No TLS.
-    None,
-}
-
-/// Handling of a bare LF or CR in message content by SMTP and LMTP.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
-#[serde(remote = "Self", rename_all = "lowercase")]
-pub(crate) enum BareNewline {
-    /// It is replaced by CRLF.
-    #[default]
-    Normalise,
-    /// The message is refused with 550 5.6.11.
-    Reject,
-}
-
-any_letter_case!(LogFormat, ListenerProtocol, Tls, BareNewline);
-
-/// A listener for clients.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Listener {
-    /// Its name in logs and metrics.
-    pub(crate) name: String,
-    /// Its protocol.
-    pub(crate) protocol: ListenerProtocol,
-    /// Its address; with port 0 the system chooses the port.
-    pub(crate) address: SocketAddr,
-    /// The name by which clients reach it, as `host` or `host:port`, for their automatic set-up and for `securanet domain
-    /// dns`. Set it behind a load balancer. Default: `hostname` and the port of `address`.
-    pub(crate) advertise: Option<String>,
-    /// Its TLS mode.
-    #[serde(default)]
-    pub(crate) tls: Tls,
-    /// The names of its certificates; empty: all.
-    #[serde(default)]
-    pub(crate) certificates: Vec<String>,
-    /// Whether it requests a TLS certificate from clients, to recognise devices (submission) or Exchange (smtp).
-    #[serde(default)]
-    pub(crate) client_certificates: bool,
-    /// Networks whose connections begin with a PROXY header (v1 or v2).
-    #[serde(default)]
-    pub(crate) proxy_networks: Vec<ipnet::IpNet>,
-    /// Networks whose clients may log in without TLS.
-    #[serde(default)]
-    pub(crate) trusted_networks: Vec<ipnet::IpNet>,
-    /// Maximum number of connections.
-    #[serde(default = "connections_max")]
-    pub(crate) connections_max: usize,
-    /// Maximum number of connections from one address; default: [`Listener::per_address_max`].
-    pub(crate) connections_per_address_max: Option<usize>,
-    /// Maximum number of these that are not authenticated, for protocols with a login.
-    #[serde(default = "unauthenticated_per_address_max")]
-    pub(crate) unauthenticated_per_address_max: usize,
-    /// Handling of a bare LF or CR in message content.
-    #[serde(default)]
-    pub(crate) bare_newline: BareNewline,
-    /// Networks to which the other handling applies.
-    #[serde(default)]
-    pub(crate) bare_newline_exceptions: Vec<ipnet::IpNet>,
-}
-
-fn connections_max() -> usize {
-    10_000
-}
-
-/// Clients log in within a second and then no longer count. So this is enough for an office whose clients all reconnect at once,
-/// and an attacker with as many idle connections uses only about 10 MB.
-fn unauthenticated_per_address_max() -> usize {
-    200
-}
-
-/// Other mail servers open tens of connections from one address. Postfix opens 20 to one destination, and accepts 50 from one
-/// address.
-const SERVER_CONNECTIONS_MAX: usize = 200;
-/// Enough for an office with 400 users behind one address (NAT): mail programs open up to five connections each.
-const OFFICE_CONNECTIONS_MAX: usize = 2000;
-
-impl Listener {
-    /// Maximum number of connections from one address. By default it is at most half of all connections, except for LMTP, whose
-    /// only client may be one relay.
-    pub(crate) fn per_address_max(&self) -> usize {
-        let half = (self.connections_max / 2).max(1);
-        self.connections_per_address_max.unwrap_or(match self.protocol {
-            ListenerProtocol::Lmtp => self.connections_max,
-            ListenerProtocol::Smtp => half.min(SERVER_CONNECTIONS_MAX),
-            _ => half.min(OFFICE_CONNECTIONS_MAX),
-        })
-    }
-
-    /// Maximum number of these that are not authenticated.
-    pub(crate) fn unauthenticated_max(&self) -> usize {
-        match self.protocol {
-            ListenerProtocol::Smtp | ListenerProtocol::Lmtp => usize::MAX,
-            _ => self.unauthenticated_per_address_max,
-        }
-    }
-}
+any_letter_case!(LogFormat);
 
 #[allow(clippy::expect_used, reason = "localhost is a domain name")]
 fn machine_name() -> DomainName {
@@ -474,167 +364,5 @@ impl Config {
     pub(crate) fn addresses_directory(&self) -> &Path {
         let of_token = || self.admin.token_file.as_deref().and_then(Path::parent);
         self.own_directory().or_else(of_token).unwrap_or(Path::new("."))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn problem(text: &str) -> String {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("node.toml");
-        std::fs::write(&path, text).expect("file");
-        match Config::load(&path) {
-            Ok(_) => "none".to_owned(),
-            Err(error) => error.to_string().replace(&format!("{}/", folder.path().display()), ""),
-        }
-    }
-
-    #[test]
-    fn data_directory_is_the_only_required_key() {
-        assert_eq!(problem("data_directory = \"data\""), "none");
-    }
-
-    #[test]
-    fn error_names_key_and_remedy() {
-        let cases = [
-            ("", "data_directory"),
-            ("data_directory = \"d\"\nhostnam = \"x\"", "unknown field `hostnam`"),
-            ("data_directory = \"d\"\n[store]\nshards = 65", "store.shards: 65 is out of range; give 1 to 64"),
-            ("data_directory = \"d\"\n[store]\nmessage_size_bytes_max = 1", "store.message_size_bytes_max"),
-            (
-                "data_directory = \"d\"\n[store]\ncache_bytes = 128",
-                "store.cache_bytes: 128 is out of range; give 16777216",
-            ),
-            ("data_directory = \"d\"\n[store]\ntransit_memory_bytes_max = 1", "give at least 69206016"),
-            (
-                "data_directory = \"d\"\n[delivery.worker]\nconnections_max = 0",
-                "delivery.worker.connections_max: 0 is out of range; give 1 to 10000",
-            ),
-            ("data_directory = \"d\"\n[delivery]\nenable = true", "unknown field `enable`"),
-            (
-                "data_directory = \"d\"\n[[certificate]]\nname = \"a\"\ncertificate_file = \"no.pem\"\nkey_file = \"no.pem\"",
-                "certificate[0].certificate_file: no.pem",
-            ),
-            (
-                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"lmtp\"\naddress = \"127.0.0.1:25\"\ntls = \"none\"",
-                "listener[0] (mx).address: LMTP on port 25; use another port",
-            ),
-            (
-                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"smtp\"\naddress = \"127.0.0.1:2525\"",
-                "listener[0] (mx).tls: TLS needs a certificate",
-            ),
-            (
-                "data_directory = \"d\"\n[[listener]]\nname = \"mx\"\nprotocol = \"smtps\"\naddress = \"127.0.0.1:2525\"",
-                "unknown variant `smtps`, expected one of `smtp`, `lmtp`, `submission`, `imap`, `pop3`",
-            ),
-            ("data_directory = \"d\"\n[admin]\nhosts = [\"a b\"]", "is not a domain name"),
-        ];
-        for (text, expected) in cases {
-            let problem = problem(text);
-            assert!(problem.contains(expected), "{text:?} gave {problem:?}, not {expected:?}");
-        }
-    }
-
-    #[test]
-    fn one_address_gets_at_most_half_of_the_connections_by_default() {
-        let listener = |more: &str| -> Listener {
-            toml::from_str(&format!("name = \"a\"\naddress = \"127.0.0.1:0\"\n{more}")).expect("a listener")
-        };
-        let cases = [
-            ("protocol = \"smtp\"", 200, usize::MAX),
-            ("protocol = \"imap\"", 2000, 200),
-            ("protocol = \"submission\"\nconnections_max = 100", 50, 200),
-            ("protocol = \"lmtp\"\nconnections_max = 20", 20, usize::MAX),
-            ("protocol = \"pop3\"\nconnections_per_address_max = 5000\nunauthenticated_per_address_max = 9", 5000, 9),
-        ];
-        for (text, per_address, unauthenticated) in cases {
-            let listener = listener(text);
-            assert_eq!(
-                (listener.per_address_max(), listener.unauthenticated_max()),
-                (per_address, unauthenticated),
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn enumerated_value_is_read_in_any_letter_case() {
-        let text = r#"
-            data_directory = "data"
-            roles = ["Store", " GATEWAY "]
-            log = { format = "JSON" }
-            [delivery.routing]
-            families = "IPv4"
-            [[delivery.routing.routes]]
-            name = "smarthost"
-            tls = "DANE "
-            [[listener]]
-            name = "mx"
-            protocol = "SMTP"
-            address = "127.0.0.1:2525"
-            tls = " None"
-            bare_newline = "Reject"
-        "#;
-        let config = Config::parse(Path::new("node.toml"), text, Vec::new()).expect("a valid file");
-        assert_eq!(config.roles, [Role::Store, Role::Gateway]);
-        assert_eq!(config.log.format, LogFormat::Json);
-        let listener = &config.listener[0];
-        assert_eq!((listener.protocol, listener.tls), (ListenerProtocol::Smtp, Tls::None));
-        assert_eq!(listener.bare_newline, BareNewline::Reject);
-        let routing = &config.delivery.routing;
-        assert_eq!(routing.families, securanet_delivery::route::Families::Ipv4);
-        assert_eq!(routing.routes[0].tls, Some(securanet_delivery::route::TlsSetting::Dane));
-    }
-
-    #[test]
-    fn unknown_enumerated_value_is_refused_with_a_list_of_valid_ones() {
-        for (text, expected) in [
-            ("roles = [\"shop\"]", "expected `store` or `gateway`"),
-            ("log.format = \"xml\"", "expected `human` or `json`"),
-            ("delivery.routing.families = \"ipx\"", "expected one of `both`, `ipv4`, `ipv6`"),
-            (
-                "[[delivery.routing.routes]]\nname = \"a\"\ntls = \"yes\"",
-                "expected one of `never`, `opportunistic`, `encrypted`, `verified`, `dane`",
-            ),
-        ] {
-            let problem = problem(&format!("data_directory = \"data\"\n{text}"));
-            assert!(problem.contains(expected), "{text}: {problem}");
-        }
-    }
-
-    #[test]
-    fn nodes_with_different_environments_share_one_file() {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("node.toml");
-        let text = "data_directory = \"data\"\n[cluster]\naddress = \"0.0.0.0:2600\"\nsite = \"south\"";
-        std::fs::write(&path, text).expect("file");
-        let without = Config::load_with(&path, |_| None).expect_err("no name").to_string();
-        assert!(without.contains("missing field `node`") && without.contains("2 | [cluster]"), "{without}");
-        for node in ["store-0", "store-1"] {
-            let environment = |variable: &str| match variable {
-                "SECURANET_NODE" => Some(node.into()),
-                "SECURANET_SITE" => Some("north".into()),
-                "SECURANET_ADVERTISE" => Some(format!("{node}.stores.mail.svc.cluster.local.:2600").into()),
-                "SECURANET_HOSTNAME" => Some(format!("{node}.example.org").into()),
-                _ => None,
-            };
-            let config = Config::load_with(&path, environment).expect("complete");
-            assert_eq!(config.hostname.as_str(), format!("{node}.example.org"));
-            assert_eq!(config.overrides.len(), 4);
-            let cluster = config.cluster.expect("a member");
-            assert_eq!((cluster.node.as_str(), cluster.site.as_str()), (node, "north"));
-            assert_eq!(cluster.advertised(), Some(format!("{node}.stores.mail.svc.cluster.local.:2600")));
-        }
-        let error = Config::load_with(&path, |variable| (variable == "SECURANET_NODE").then(|| "_".into()));
-        let error = error.expect_err("no name of a node").to_string();
-        assert!(error.starts_with("environment variable SECURANET_NODE: \"_\" is not a valid name"), "{error}");
-    }
-
-    #[test]
-    fn missing_file_is_named_in_the_error() {
-        let error = Config::load(Path::new("/nonexistent/node.toml")).expect_err("no file").to_string();
-        assert!(error.contains("/nonexistent/node.toml") && error.contains("--config"), "{error}");
     }
 }

@@ -5,7 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::run::gateway::local_submission::SYSTEM_FILE;
+/// The node file of the machine's own node.
+pub(crate) const SYSTEM_FILE: &str = "/etc/securanet/node.toml";
 
 /// In the current directory.
 const LOCAL_FILE: &str = "node.toml";

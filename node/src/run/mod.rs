@@ -9,7 +9,7 @@ pub(crate) mod gateway;
 mod open_files;
 pub(crate) mod permissions;
 pub(crate) mod self_signed;
-pub(crate) mod shutdown;
+mod shutdown;
 mod telemetry;
 
 use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -28,12 +28,12 @@ use tokio::task::JoinSet;
 
 use self::{
     backend::Backend,
-    gateway::{listeners, problems::WithGateway, sources},
+    gateway::{inspection::Defence, listeners, problems::WithGateway, sources},
     shutdown::{Running, StopSignals},
 };
 use crate::{
     cluster::joining::{enrolment, join::Files},
-    config::{Config, addresses, endpoints, environment::Override, inspection::Defence},
+    config::{Config, addresses, endpoints, environment::Override},
     replace::{Readers, replace},
     status::{
         probes, report,

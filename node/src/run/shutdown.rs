@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use securanet_gateway::listener::connection::DrainHandle;
-use serde::Deserialize;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::JoinSet,
@@ -14,21 +13,10 @@ use tokio::{
 };
 
 use super::backend::Backend;
+use crate::config::ShutdownSettings;
 
 /// Time for an orderly stop once the listeners close. Then the process exits anyway, without loss of acknowledged mail.
 const STOP_PATIENCE: Duration = Duration::from_secs(45);
-
-/// What the node does after SIGTERM, before it closes its listeners.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct ShutdownSettings {
-    /// A store waits up to this time until no other store is stopping and all groups keep a majority without it; with 0 it
-    /// does not request that permit. Default: 0.
-    pub(crate) permit_wait_seconds: u32,
-    /// The node reports that it is not ready and serves for this time, so that load balancers stop sending it new clients.
-    /// Default: 0.
-    pub(crate) delay_seconds: u32,
-}
 
 /// The signals that stop the node. They are registered before the start: for the first process of a container, the system has no
 /// default action.

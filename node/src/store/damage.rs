@@ -9,7 +9,7 @@ use anyhow::Context;
 use securanet_kv::KvError;
 use securanet_raft::{RaftError, Stores};
 
-use crate::{commands::time, config::Config};
+use crate::{config::Config, terminal::time};
 
 /// Opens the databases of the node that starts.
 pub(crate) fn open_stores(data: &Path, config: &Config) -> anyhow::Result<Stores> {

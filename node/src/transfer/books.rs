@@ -6,10 +6,8 @@ use anyhow::Context;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use crate::{
-    api::{AdminApi, Refusal, escape},
-    contact,
-};
+use super::cards;
+use crate::api::{AdminApi, Refusal, escape};
 
 /// It has no `cur`, so no program takes it for a mailbox.
 const FOLDER: &str = "securanet-address-books";
@@ -36,7 +34,7 @@ pub(super) async fn export(api: &AdminApi, account: &str, maildir: &Path) -> any
     fs::create_dir(&new).with_context(|| new.display().to_string())?;
     let mut cards = 0;
     for (number, book) in books.iter().enumerate() {
-        let path = contact::book_path(account, book["name"].as_str().unwrap_or_default());
+        let path = cards::book_path(account, book["name"].as_str().unwrap_or_default());
         cards += write_book(api, &path, fs::File::create(new.join(file_name(number)))?).await?;
     }
     fs::write(new.join(LIST), serde_json::to_string_pretty(&books)?)?;
@@ -77,10 +75,9 @@ pub(super) async fn import(api: &AdminApi, account: &str, maildir: &Path) -> any
     for (number, book) in books.iter().enumerate() {
         let file = folder.join(file_name(number));
         let is_empty = fs::metadata(&file).is_ok_and(|metadata| metadata.len() == 0);
-        let cards = if is_empty { Vec::new() } else { contact::read(&file)? };
-        let path = contact::book_path(account, book["name"].as_str().unwrap_or_default());
-        contact::store(api, &path, json!({ "title": book["title"], "description": book["description"] }), cards)
-            .await?;
+        let cards = if is_empty { Vec::new() } else { cards::read(&file)? };
+        let path = cards::book_path(account, book["name"].as_str().unwrap_or_default());
+        cards::store(api, &path, json!({ "title": book["title"], "description": book["description"] }), cards).await?;
     }
     Ok(())
 }

@@ -23,22 +23,21 @@ use super::{
     progress,
     summary::print_some,
 };
-use crate::{api::AdminApi, cli::Export};
+use crate::api::AdminApi;
 
-/// `securanet export`
-pub(crate) async fn export(export: Export) -> anyhow::Result<()> {
-    let api = AdminApi::of_node(&export.target.config)?;
-    let account = Account::new(api.clone(), &export.address);
+/// Writes the account with this address to a Maildir.
+pub(crate) async fn export(api: &AdminApi, address: &str, destination: &Path) -> anyhow::Result<()> {
+    let account = Account::new(api.clone(), address);
     let mailboxes = account.mailboxes().await?;
     let total = mailboxes.iter().filter_map(|row| row["messages"].as_u64()).sum();
     let bar = progress(total, "exporting")?;
     let mut exporter = Exporter { account, bar, exported: 0, skipped: 0, problems: Vec::new() };
-    for (mailbox, folder) in exporter.make_folders(&export.destination, &mailboxes)? {
+    for (mailbox, folder) in exporter.make_folders(destination, &mailboxes)? {
         if let Err(error) = exporter.export(mailbox, &folder).await {
             exporter.problems.push(format!("mailbox {}: {error:#}", mailbox["name"]));
         }
     }
-    if let Err(error) = books::export(&api, &export.address, &export.destination).await {
+    if let Err(error) = books::export(api, address, destination).await {
         exporter.problems.push(format!("address books: {error:#}"));
     }
     exporter.report()

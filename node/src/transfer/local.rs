@@ -13,25 +13,29 @@ use super::{
     progress,
     target::{Incoming, Target},
 };
-use crate::cli::Import;
 
 /// Contained in the names of exported messages.
 pub(super) const EXPORTED: &str = ".securanet";
 /// A larger file is skipped. No store accepts more.
 const MESSAGE_BYTES_MAX: u64 = 1 << 30;
 
-/// Imports a Maildir or an mbox file.
-pub(super) async fn import(import: &Import, source: &Path, target: &mut Target) -> anyhow::Result<()> {
-    let metadata = fs::metadata(source).with_context(|| source.display().to_string())?;
-    if metadata.is_dir() {
-        import_maildir(import, source, target).await
-    } else {
-        import_mbox(import, source, target).await
-    }
+/// A Maildir or an mbox file, and the mailboxes for its messages.
+pub(crate) struct LocalSource<'a> {
+    pub(crate) path: &'a Path,
+    /// The mailbox for the messages of an mbox file, or of the Maildir's top level.
+    pub(crate) mailbox: &'a str,
+    /// Whether the messages of a Gmail Takeout are sorted into mailboxes by their labels.
+    pub(crate) by_label: bool,
 }
 
-async fn import_maildir(import: &Import, source: &Path, target: &mut Target) -> anyhow::Result<()> {
-    let mut folders = maildir::folders(source, &import.mailbox)?;
+/// Imports a Maildir or an mbox file.
+pub(super) async fn import(source: &LocalSource<'_>, target: &mut Target) -> anyhow::Result<()> {
+    let metadata = fs::metadata(source.path).with_context(|| source.path.display().to_string())?;
+    if metadata.is_dir() { import_maildir(source, target).await } else { import_mbox(source, target).await }
+}
+
+async fn import_maildir(source: &LocalSource<'_>, target: &mut Target) -> anyhow::Result<()> {
+    let mut folders = maildir::folders(source.path, source.mailbox)?;
     let mut allowed = Allowed::default();
     for folder in &mut folders {
         folder.mailbox = allowed.name(&folder.mailbox);
@@ -96,13 +100,13 @@ async fn rename_earlier(folder: &Folder, target: &mut Target) -> anyhow::Result<
     Ok(())
 }
 
-async fn import_mbox(import: &Import, source: &Path, target: &mut Target) -> anyhow::Result<()> {
-    let mut mbox = Mbox::open(source)?;
-    let mut sorter = Sorter { by_label: import.by_label, ..Sorter::default() };
-    let mailbox = sorter.prepare(&import.mailbox, target).await?;
-    let mailbox = mailbox.with_context(|| format!("mailbox {} cannot be created", import.mailbox))?;
+async fn import_mbox(source: &LocalSource<'_>, target: &mut Target) -> anyhow::Result<()> {
+    let mut mbox = Mbox::open(source.path)?;
+    let mut sorter = Sorter { by_label: source.by_label, ..Sorter::default() };
+    let mailbox = sorter.prepare(source.mailbox, target).await?;
+    let mailbox = mailbox.with_context(|| format!("mailbox {} cannot be created", source.mailbox))?;
     let style = ProgressStyle::with_template("importing {bar:40} {bytes}/{total_bytes} {eta} left")?;
-    let bar = ProgressBar::new(fs::metadata(source)?.len()).with_style(style);
+    let bar = ProgressBar::new(fs::metadata(source.path)?.len()).with_style(style);
     while let Some(message) = mbox.message()? {
         bar.set_position(mbox.offset());
         if message.status.is_deleted {

@@ -5,13 +5,14 @@
 
 pub(crate) mod account;
 mod books;
+pub(crate) mod cards;
 mod content;
-pub(crate) mod export;
+mod export;
 mod flags;
 mod folder_names;
 mod held;
-mod imap;
-mod local;
+pub(crate) mod imap;
+pub(crate) mod local;
 mod maildir;
 mod mbox;
 mod state;
@@ -21,8 +22,8 @@ mod target;
 use indicatif::{ProgressBar, ProgressStyle};
 
 pub(crate) use self::export::export;
-use self::{account::Account, target::Target};
-use crate::{api::AdminApi, cli::Import};
+use self::{account::Account, imap::server::ImapServer, local::LocalSource, target::Target};
+use crate::api::AdminApi;
 
 /// Limits the output; the total is printed too.
 const PROBLEMS_SHOWN_MAX: usize = 20;
@@ -32,16 +33,22 @@ fn progress(total: u64, what: &str) -> anyhow::Result<ProgressBar> {
     Ok(ProgressBar::new(total).with_style(style).with_message(what.to_owned()))
 }
 
-/// `securanet import`
-pub(crate) async fn import(import: Import) -> anyhow::Result<()> {
-    let api = AdminApi::of_node(&import.target.config)?;
-    let account = Account::new(api.clone(), &import.address);
-    let _lock = state::lock(&import.address)?;
+/// What an import reads.
+pub(crate) enum Source<'a> {
+    /// A Maildir or an mbox file.
+    Local(LocalSource<'a>),
+    /// An account on another server; `host` may have a port.
+    Imap { host: &'a str, options: &'a ImapServer },
+}
+
+/// Adds to the account with this address what it lacks of the source.
+pub(crate) async fn import(api: &AdminApi, address: &str, source: Source<'_>) -> anyhow::Result<()> {
+    let account = Account::new(api.clone(), address);
+    let _lock = state::lock(address)?;
     let mut target = Target::open(account).await?;
-    let done = match (&import.source, &import.server.imap) {
-        (Some(source), _) => local::import(&import, source, &mut target).await,
-        (None, Some(server)) => imap::import(&import, server, &mut target).await,
-        (None, None) => anyhow::bail!("name a Maildir or mbox file, or another server with --imap"),
+    let done = match &source {
+        Source::Local(source) => local::import(source, &mut target).await,
+        Source::Imap { host, options } => imap::import(address, host, options, &mut target).await,
     };
     if done.is_err() && target.summary.is_empty() {
         return done;
@@ -49,8 +56,8 @@ pub(crate) async fn import(import: Import) -> anyhow::Result<()> {
     // Also when the import ends early, the user sees what was done.
     let printed = target.summary.print();
     done?;
-    if let Some(source) = &import.source {
-        books::import(&api, &import.address, source).await?;
+    if let Source::Local(source) = source {
+        books::import(api, address, source.path).await?;
     }
     printed
 }

@@ -1,8 +1,18 @@
 //! `securanet account`
 
-use clap::Subcommand;
+use std::io::{BufRead, Write};
 
-use crate::cli::QuotaArgs;
+use anyhow::bail;
+use clap::Subcommand;
+use hyper::Method;
+use securanet_gateway::mail::visible::{read, visible};
+use serde_json::json;
+
+use super::quota::{QuotaArgs, quota};
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{format_times, items, print_table, read_password, say, text, time},
+};
 
 /// Actions on accounts.
 #[derive(Debug, Subcommand)]
@@ -82,4 +92,141 @@ pub(crate) enum Account {
         #[arg(long)]
         yes: bool,
     },
+}
+
+pub(crate) fn account_path(address: &str) -> String {
+    format!("/v1/accounts/{}", escape(address))
+}
+
+/// `securanet account`
+pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<()> {
+    match action {
+        Account::Add { address, name, no_password, source, site, quota: limits } => {
+            let password = if no_password || source.is_some() { None } else { Some(read_password()?) };
+            let mut new = json!({
+                "address": address, "display_name": name, "password": password, "site": site, "quota": quota(&limits)
+            });
+            // Nodes of earlier releases refuse the field.
+            if let Some(source) = source {
+                new["source"] = source.into();
+            }
+            let made = api.json(Method::POST, "/v1/accounts", Some(new)).await?;
+            say!("account {} added", text(&made["address"]));
+        }
+        Account::List { domain } => {
+            let filter = domain.map(|domain| format!("?domain={}", escape(&domain))).unwrap_or_default();
+            let columns = [
+                ("address", "address"),
+                ("name", "display_name"),
+                ("status", "status"),
+                ("bytes max", "quota.bytes_max"),
+                ("messages max", "quota.messages_max"),
+                ("shard", "group"),
+            ];
+            print_table(&columns, &api.rows(&format!("/v1/accounts{filter}")).await?);
+        }
+        Account::Show { address } => {
+            let columns = [
+                ("address", "address"),
+                ("name", "display_name"),
+                ("status", "status"),
+                ("bytes", "used_bytes"),
+                ("of", "quota.bytes_max"),
+                ("messages", "used_messages"),
+                ("of", "quota.messages_max"),
+                ("shard", "group"),
+            ];
+            let account = api.get(&account_path(&address)).await?;
+            let link =
+                [("source", "source"), ("there", "source_state")].into_iter().filter(|_| !account["source"].is_null());
+            print_table(&columns.into_iter().chain(link).collect::<Vec<_>>(), std::slice::from_ref(&account));
+        }
+        Account::Suspend { address } => suspend(api, &address, true).await?,
+        Account::Resume { address } => suspend(api, &address, false).await?,
+        Account::Secure { address } => secure(api, &address).await?,
+        Account::Release { address } => release(api, &address).await?,
+        Account::Set { address, name } => {
+            api.json(Method::PATCH, &account_path(&address), Some(json!({ "display_name": name }))).await?;
+            say!("name of {address} set");
+        }
+        Account::Quota { address, quota: limits } => {
+            let change = json!({ "quota": quota(&limits) });
+            api.json(Method::PATCH, &account_path(&address), Some(change)).await?;
+            say!("quota of {address} set");
+        }
+        Account::Remove { address, yes } => remove_account(api, &address, yes).await?,
+    }
+    Ok(())
+}
+
+async fn suspend(api: &AdminApi, address: &str, suspended: bool) -> anyhow::Result<()> {
+    api.json(Method::PATCH, &account_path(address), Some(json!({ "suspended": suspended }))).await?;
+    say!("account {address} {}", if suspended { "suspended" } else { "resumed" });
+    Ok(())
+}
+
+async fn remove_account(api: &AdminApi, address: &str, yes: bool) -> anyhow::Result<()> {
+    if !yes {
+        print!("remove {} with all its mail? type its address: ", visible(address));
+        std::io::stdout().flush()?;
+        let mut typed = String::new();
+        std::io::stdin().lock().read_line(&mut typed)?;
+        let typed = typed.trim_end_matches(['\r', '\n']);
+        if ![typed, typed.trim()].iter().any(|typed| read(typed) == address) {
+            bail!("that is not {}; nothing was changed", visible(address));
+        }
+    }
+    api.json(Method::DELETE, &account_path(address), None).await?;
+    say!("account {address} removed");
+    Ok(())
+}
+
+/// `securanet account secure`
+pub(crate) async fn secure(api: &AdminApi, address: &str) -> anyhow::Result<()> {
+    let found = api.json(Method::POST, &format!("/v1/accounts/{}/secure", escape(address)), None).await?;
+    say!("sessions of {address} ended, all its passwords revoked");
+    match found["awaits_source_password"] == true {
+        true => say!(
+            "logins are refused until its password is changed at its source; change it twice, because \
+             Active Directory accepts the previous one for an hour"
+        ),
+        false => say!("set a new password: securanet password set {address}"),
+    }
+    let changed =
+        |field: &str| found[field].as_u64().map_or_else(String::new, |at| format!(" (changed {})", time(Some(at))));
+    let grants = items(&found["grants"]).iter().map(|grant| grant["address"].clone()).collect();
+    for (what, list, when, command) in [
+        ("forwarding", found["forwarding"].clone(), changed("forwarding_changed_unix_millis"), "forward"),
+        ("may send as", grants, changed("grants_changed_unix_millis"), "send-as"),
+    ] {
+        match items(&list).is_empty() {
+            true => println!("{what}: none{when}"),
+            false => println!("{what}: {}{when}; to remove it, see `securanet {command} --help`", text(&list)),
+        }
+    }
+    println!("held messages: {}", found["held"]);
+    let mut rows = items(&found["held_messages"]).to_vec();
+    if !rows.is_empty() {
+        format_times(&mut rows, &["queued_unix_millis"]);
+        print_table(
+            &[
+                ("id", "id"),
+                ("queued", "queued_unix_millis"),
+                ("from", "sender"),
+                ("to", "to"),
+                ("recipients", "recipients"),
+            ],
+            &rows,
+        );
+        say!("send one: securanet queue release ID; delete the rest: securanet queue cancel --sender {address}");
+        say!("forwarded messages have other senders; delete one: securanet queue cancel ID");
+    }
+    Ok(())
+}
+
+/// `securanet account release`
+pub(crate) async fn release(api: &AdminApi, address: &str) -> anyhow::Result<()> {
+    let done = api.json(Method::POST, &format!("/v1/accounts/{}/release", escape(address)), None).await?;
+    say!("account {address} released; held mail for {} recipients is sent", text(&done["recipients"]));
+    Ok(())
 }

@@ -1,9 +1,22 @@
-//! `securanet contact`
+//! `securanet contact`: the company address list, through the admin API. Files are read here, not by the node.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use hyper::Method;
+use securanet_gateway::{
+    contacts::{self, Field, files, vcard::VCard},
+    mail::name,
+    model::contacts::DEFAULT_BOOK,
+};
 use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{print_table, say, text},
+    transfer::cards::{book_path, read, store},
+};
 
 /// Actions on the company address list.
 #[derive(Debug, Subcommand)]
@@ -102,4 +115,83 @@ pub(crate) enum ContactFormat {
     Vcard,
     /// LDIF.
     Ldif,
+}
+
+const COMPANY: &str = "/v1/contacts";
+
+pub(crate) async fn run(api: &AdminApi, action: Contact) -> anyhow::Result<()> {
+    match action {
+        Contact::Add { address, name, domain, details } => {
+            let card = new_card(&address, name, details)?;
+            store(api, COMPANY, json!({ "domain": domain }), vec![card]).await
+        }
+        Contact::Import { file, domain, account: None } => {
+            store(api, COMPANY, json!({ "domain": domain }), read(&file)?).await
+        }
+        Contact::Import { file, account: Some(account), .. } => {
+            store(api, &book_path(&account, DEFAULT_BOOK), json!({}), read(&file)?).await
+        }
+        Contact::List { search, format } => list(api, &search.unwrap_or_default(), format).await,
+        Contact::Remove { contact } => {
+            api.json(Method::DELETE, &format!("{COMPANY}/{}", escape(&contact)), None).await?;
+            say!("contact {contact} removed");
+            Ok(())
+        }
+        Contact::Set { address, details, x500, hidden } => {
+            let mut change = serde_json::to_value(details)?;
+            (change["x500"], change["hidden"]) = (json!(x500), json!(hidden));
+            api.json(Method::PATCH, &format!("/v1/accounts/{}/contact", escape(&address)), Some(change)).await?;
+            say!("details of {address} changed");
+            Ok(())
+        }
+    }
+}
+
+fn new_card(address: &str, name: Option<String>, details: ContactDetails) -> anyhow::Result<String> {
+    let address = name::new_address(address.trim())?;
+    let mut contact = contacts::Contact::default();
+    for (field, value) in [
+        (Field::Name, name),
+        (Field::Email, Some(address.to_string())),
+        (Field::GivenName, details.given_name),
+        (Field::Surname, details.surname),
+        (Field::Phone, details.phone),
+        (Field::Mobile, details.mobile),
+        (Field::Company, details.company),
+        (Field::Department, details.department),
+        (Field::Title, details.title),
+        (Field::Office, details.office),
+    ] {
+        contact.add(field, &value.unwrap_or_default());
+    }
+    Ok(contact.named().to_vcard("new"))
+}
+
+async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Result<()> {
+    let mut rows: Vec<Value> = Vec::new();
+    loop {
+        let after = rows.last().map(|row| format!("&after={}", escape(&text(&row["id"])))).unwrap_or_default();
+        let page = api.rows(&format!("{COMPANY}?search={}{after}", escape(search))).await?;
+        if page.is_empty() {
+            break;
+        }
+        rows.extend(page);
+    }
+    rows.sort_by_cached_key(|row| contacts::fold(row["name"].as_str().unwrap_or_default()));
+    let cards = rows.iter().filter_map(|row| row["vcard"].as_str());
+    let fields = cards.clone().filter_map(|card| Some(VCard::parse(card).ok()?.contact()));
+    match format {
+        ContactFormat::Csv => print!("{}", files::csv::write(fields)),
+        ContactFormat::Ldif => print!("{}", files::ldif::write(fields)),
+        ContactFormat::Vcard => print!("{}", cards.collect::<String>()),
+        ContactFormat::Table => {
+            // Without an address, a contact can be removed only by its id.
+            rows.iter_mut().filter(|row| row["address"] == "").for_each(|row| row["address"] = row["id"].clone());
+            print_table(
+                &[("name", "name"), ("address or id", "address"), ("phone", "phone"), ("from", "origin")],
+                &rows,
+            );
+        }
+    }
+    Ok(())
 }

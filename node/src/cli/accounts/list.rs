@@ -1,6 +1,14 @@
 //! `securanet list`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use super::forward;
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{print_table, say},
+};
 
 /// Actions on distribution lists.
 #[derive(Debug, Subcommand)]
@@ -24,4 +32,25 @@ pub(crate) enum List {
         /// Address of the list.
         address: String,
     },
+}
+
+/// `securanet list`
+pub(crate) async fn list(api: &AdminApi, action: List) -> anyhow::Result<()> {
+    match action {
+        List::Set { address, members, owner } => {
+            let new = json!({ "members": members, "owner": owner });
+            api.json(Method::PUT, &format!("/v1/lists/{}", escape(&address)), Some(new)).await?;
+            say!("list {address} has {} members", members.len());
+            forward::warn_of_external(api, &members).await?;
+        }
+        List::Show => {
+            let columns = [("list", "address"), ("owner", "owner"), ("members", "members")];
+            print_table(&columns, &api.rows("/v1/lists").await?);
+        }
+        List::Remove { address } => {
+            api.json(Method::DELETE, &format!("/v1/lists/{}", escape(&address)), None).await?;
+            say!("list {address} removed");
+        }
+    }
+    Ok(())
 }

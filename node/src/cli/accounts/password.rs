@@ -1,6 +1,14 @@
 //! `securanet password`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use super::account::account_path;
+use crate::{
+    api::AdminApi,
+    terminal::{format_times, print_table, read_password, say, text},
+};
 
 /// Actions on passwords.
 #[derive(Debug, Subcommand)]
@@ -40,4 +48,49 @@ pub(crate) enum Password {
         /// Number of the app password, as `app-list` shows it.
         id: u32,
     },
+}
+
+/// `securanet password`
+pub(crate) async fn password(api: &AdminApi, action: Password) -> anyhow::Result<()> {
+    match action {
+        Password::Set { address } => {
+            let new = json!({ "password": read_password()? });
+            api.json(Method::PUT, &format!("{}/password", account_path(&address)), Some(new)).await?;
+            say!("password of {address} set");
+        }
+        Password::Remove { address } => {
+            let new = json!({ "password": null });
+            api.json(Method::PUT, &format!("{}/password", account_path(&address)), Some(new)).await?;
+            say!("password of {address} removed");
+            say!("its app passwords remain: see `securanet password app-list {address}` and `app-remove`");
+        }
+        Password::AppAdd { address, label, protocol, expires_in_days } => {
+            let path = format!("{}/app-passwords", account_path(&address));
+            // Nodes of earlier releases refuse the other fields.
+            let new = match protocol.is_empty() && expires_in_days.is_none() {
+                true => json!({ "label": label }),
+                false => json!({ "label": label, "protocols": protocol, "expires_in_days": expires_in_days }),
+            };
+            let made = api.json(Method::POST, &path, Some(new)).await?;
+            say!("app password {} of {address}, shown only once: {}", text(&made["id"]), text(&made["password"]));
+        }
+        Password::AppList { address } => {
+            let mut rows = api.rows(&format!("{}/app-passwords", account_path(&address))).await?;
+            format_times(&mut rows, &["created_unix_millis", "expires_unix_millis", "last_used_unix_millis"]);
+            let columns = [
+                ("number", "id"),
+                ("label", "label"),
+                ("created", "created_unix_millis"),
+                ("only for", "protocols"),
+                ("expires", "expires_unix_millis"),
+                ("last used", "last_used_unix_millis"),
+            ];
+            print_table(&columns, &rows);
+        }
+        Password::AppRemove { address, id } => {
+            api.json(Method::DELETE, &format!("{}/app-passwords/{id}", account_path(&address)), None).await?;
+            say!("app password {id} of {address} removed");
+        }
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! Quota arguments of accounts and domains.
 
 use clap::Args;
+use serde_json::{Value, json};
 
 /// Quota of an account or a domain.
 #[derive(Clone, Debug, Args)]
@@ -22,6 +23,10 @@ fn parse_size(text: &str) -> Result<u64, String> {
     };
     let number: u64 = digits.parse().map_err(|_| format!("invalid size {text:?}: use for example 500M or 5G"))?;
     number.checked_mul(factor).ok_or_else(|| format!("{text:?} is too large"))
+}
+
+pub(crate) fn quota(quota: &QuotaArgs) -> Value {
+    json!({ "bytes_max": quota.quota_bytes, "messages_max": quota.quota_messages })
 }
 
 #[cfg(test)]

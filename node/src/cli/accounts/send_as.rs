@@ -1,6 +1,13 @@
 //! `securanet send-as`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{print_table, say},
+};
 
 /// Actions on permissions to send from other addresses.
 #[derive(Debug, Subcommand)]
@@ -30,4 +37,26 @@ pub(crate) enum SendAs {
         #[arg(long)]
         on_behalf: bool,
     },
+}
+
+/// `securanet send-as`
+pub(crate) async fn send_as(api: &AdminApi, action: SendAs) -> anyhow::Result<()> {
+    let path = |account: &str| format!("/v1/accounts/{}/grants", escape(account));
+    let kind = |on_behalf: bool| if on_behalf { "on-behalf" } else { "send-as" };
+    match action {
+        SendAs::Add { account, address, on_behalf } => {
+            let new = json!({ "address": address, "kind": kind(on_behalf) });
+            api.json(Method::POST, &path(&account), Some(new)).await?;
+            say!("{account} may send {}{address}", if on_behalf { "on behalf of " } else { "as " });
+        }
+        SendAs::List { account } => {
+            print_table(&[("address", "address"), ("kind", "kind")], &api.rows(&path(&account)).await?);
+        }
+        SendAs::Remove { account, address, on_behalf } => {
+            let permission = format!("{}/{}/{}", path(&account), kind(on_behalf), escape(&address));
+            api.json(Method::DELETE, &permission, None).await?;
+            say!("{account} may no longer send {}{address}", if on_behalf { "on behalf of " } else { "as " });
+        }
+    }
+    Ok(())
 }

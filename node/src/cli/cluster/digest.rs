@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use crate::{cluster::membership::check_user, commands::print_table, config::Config};
+use crate::{cluster::membership::check_user, config::Config, terminal::print_table};
 
 const COLUMNS: [(&str, &str); 5] = [
     ("group", "group"),

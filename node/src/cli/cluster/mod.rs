@@ -6,4 +6,5 @@ pub(crate) mod group;
 pub(crate) mod join;
 pub(crate) mod node;
 pub(crate) mod preflight;
+pub(crate) mod scrub;
 pub(crate) mod status;

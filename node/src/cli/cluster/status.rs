@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::{
     api::AdminApi,
-    commands::{items as rows, table, text},
     status::overview::numbers,
+    terminal::{items as rows, table, text},
 };
 
 const NODES: [(&str, &str); 9] = [

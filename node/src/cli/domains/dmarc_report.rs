@@ -6,7 +6,7 @@ use securanet_gateway::clock;
 use securanet_inspection::dmarc_report::Summary;
 use serde_json::json;
 
-use crate::{api::AdminApi, commands::print_table, transfer::account::Account};
+use crate::{api::AdminApi, terminal::print_table, transfer::account::Account};
 
 pub(crate) async fn run(api: AdminApi, (address, mailbox): (&str, &str), days: u32) -> anyhow::Result<()> {
     let account = Account::new(api, address);

@@ -1,6 +1,13 @@
-//! `securanet tls-report`
+//! `securanet tls-report`: reports to other domains about TLS connections to them (RFC 8460).
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::print_table,
+};
 
 /// Actions on TLS reports (RFC 8460).
 #[derive(Debug, Subcommand)]
@@ -20,4 +27,27 @@ pub(crate) enum TlsReport {
         #[arg(long)]
         domain: Option<String>,
     },
+}
+
+/// `securanet tls-report`
+pub(crate) async fn tls_report(api: &AdminApi, action: TlsReport) -> anyhow::Result<()> {
+    let path = |day: &str| format!("/v1/tls-reports/{}", escape(day));
+    match action {
+        TlsReport::List { day } => {
+            let rows = api.rows(&path(&day)).await?;
+            let columns = [
+                ("domain", "domain"),
+                ("successes", "successes"),
+                ("failures", "failures"),
+                ("due", "due_unix_millis"),
+            ];
+            print_table(&columns, &rows);
+        }
+        TlsReport::Send { day, domain } => {
+            let domains: Vec<String> = domain.into_iter().collect();
+            let answer = api.json(Method::POST, &path(&day), Some(json!({ "domains": domains }))).await?;
+            println!("{} reports of {day} will be sent within a minute", answer["reports"]);
+        }
+    }
+    Ok(())
 }

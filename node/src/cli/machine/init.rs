@@ -10,15 +10,26 @@ use std::{
     fs,
     io::{self, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context, bail};
+use clap::Args;
 
-use crate::{
-    cli::Init,
-    run::{gateway::local_submission::SYSTEM_FILE, self_signed},
-};
+use crate::{config::node_file::SYSTEM_FILE, run::self_signed};
+
+/// Arguments of `init`.
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    /// Directory for the configuration file and the certificate.
+    pub(crate) directory: PathBuf,
+    /// Public hostname of the node.
+    #[arg(long)]
+    pub(crate) hostname: String,
+    /// Data directory of the store; a relative path starts at the directory of the configuration file.
+    #[arg(long, default_value = crate::cli::machine::init::DATA_DIRECTORY)]
+    pub(crate) data_directory: String,
+}
 
 /// The annotated file; also shipped in `deploy/`.
 const SAMPLE: &str = include_str!("../../../../deploy/node.toml");

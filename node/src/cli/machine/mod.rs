@@ -4,3 +4,4 @@ pub(crate) mod demo;
 pub(crate) mod init;
 pub(crate) mod owner;
 pub(crate) mod package;
+pub(crate) mod run;

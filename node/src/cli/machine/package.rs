@@ -1,8 +1,15 @@
-//! Commands for installed systems: sendmail for local programs, man pages and shell completions.
+//! Commands for installed systems: sendmail for local programs, and the man pages and shell completions that are made
+//! from the definitions of the command line.
 
-use std::path::PathBuf;
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
-use clap::{ArgAction, Args, ValueEnum};
+use anyhow::Context;
+use clap::{ArgAction, Args, CommandFactory, ValueEnum};
+
+use crate::cli::Cli;
 
 /// Options of `sendmail`, for the man page: `crate::sendmail` reads the command line, in the way of Postfix.
 #[derive(Debug, Args)]
@@ -72,4 +79,21 @@ pub(crate) enum Shell {
 pub(crate) struct ManPages {
     /// Directory for the man pages.
     pub(crate) directory: PathBuf,
+}
+
+/// `securanet completions`
+pub(crate) fn completions(shell: Shell) {
+    let shell = match shell {
+        Shell::Bash => clap_complete::Shell::Bash,
+        Shell::Zsh => clap_complete::Shell::Zsh,
+        Shell::Fish => clap_complete::Shell::Fish,
+    };
+    clap_complete::generate(shell, &mut Cli::command(), "securanet", &mut io::stdout());
+}
+
+/// `securanet man-pages`
+pub(crate) fn man_pages(directory: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), directory))
+        .with_context(|| directory.display().to_string())
 }

@@ -1,6 +1,13 @@
 //! `securanet ban`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{format_times, print_table, say},
+};
 
 /// Actions on bans.
 #[derive(Debug, Subcommand)]
@@ -24,4 +31,33 @@ pub(crate) enum Ban {
         /// The network, as `ban list` shows it.
         network: String,
     },
+}
+
+/// `securanet ban`
+pub(crate) async fn ban(api: &AdminApi, action: Ban) -> anyhow::Result<()> {
+    match action {
+        Ban::List => {
+            let mut rows = api.rows("/v1/bans").await?;
+            format_times(&mut rows, &["since_unix_millis", "until_unix_millis"]);
+            let columns = [
+                ("network", "network"),
+                ("since", "since_unix_millis"),
+                ("until", "until_unix_millis"),
+                ("times", "times"),
+                ("reason", "reason"),
+            ];
+            print_table(&columns, &rows);
+        }
+        Ban::Add { network, duration, reason } => {
+            let connection = std::env::var("SSH_CONNECTION").unwrap_or_default();
+            let new = json!({ "network": network, "duration": duration, "reason": reason, "caller": connection.split(' ').next() });
+            api.json(Method::POST, "/v1/bans", Some(new)).await?;
+            say!("{network} banned");
+        }
+        Ban::Remove { network } => {
+            api.json(Method::DELETE, &format!("/v1/bans/{}", escape(&network)), None).await?;
+            say!("ban of {network} removed");
+        }
+    }
+    Ok(())
 }

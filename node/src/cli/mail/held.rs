@@ -1,6 +1,13 @@
 //! `securanet held`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{format_times, print_table, say, text},
+};
 
 /// Actions on accepted mail that could not be stored in a mailbox.
 #[derive(Debug, Subcommand)]
@@ -20,4 +27,47 @@ pub(crate) enum Held {
         /// Id of the message, as `held list` shows it.
         id: String,
     },
+}
+
+/// `securanet held`
+pub(crate) async fn held(api: &AdminApi, action: Held) -> anyhow::Result<()> {
+    match action {
+        Held::List => {
+            let mut rows = all_held(api).await?;
+            format_times(&mut rows, &["since_unix_millis", "queued_unix_millis"]);
+            let columns = [
+                ("id", "id"),
+                ("account", "account"),
+                ("address", "address"),
+                ("reason", "refusal"),
+                ("since", "since_unix_millis"),
+                ("accepted", "queued_unix_millis"),
+                ("from", "sender"),
+                ("bytes", "size_bytes"),
+            ];
+            print_table(&columns, &rows);
+        }
+        Held::Release { id, to } => {
+            let path = format!("/v1/held/{}/release", escape(&id));
+            api.json(Method::POST, &path, Some(json!({ "to": to }))).await?;
+            say!("{id} released for another attempt; if that fails, `held list` shows it with a new id");
+        }
+        Held::Discard { id } => {
+            api.json(Method::DELETE, &format!("/v1/held/{}", escape(&id)), None).await?;
+            say!("{id} discarded");
+        }
+    }
+    Ok(())
+}
+
+async fn all_held(api: &AdminApi) -> anyhow::Result<Vec<Value>> {
+    let mut all: Vec<Value> = Vec::new();
+    loop {
+        let after = all.last().map(|row| format!("?after={}", escape(&text(&row["id"])))).unwrap_or_default();
+        let rows = api.rows(&format!("/v1/held{after}")).await?;
+        if rows.is_empty() {
+            return Ok(all);
+        }
+        all.extend(rows);
+    }
 }

@@ -1,6 +1,13 @@
 //! `securanet policy`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{print_table, say, text},
+};
 
 /// Actions on policies.
 #[derive(Debug, Subcommand)]
@@ -29,4 +36,49 @@ pub(crate) enum Policy {
         #[arg(long)]
         account: Option<String>,
     },
+}
+
+/// `securanet policy`
+pub(crate) async fn policy(api: &AdminApi, action: Policy) -> anyhow::Result<()> {
+    match action {
+        Policy::List => {
+            let mut rows = api.rows("/v1/policies").await?;
+            for row in &mut rows {
+                let set = row["values"].as_array().into_iter().flatten();
+                let shown: Vec<_> =
+                    set.map(|each| format!("{}={}", text(&each["scope"]), text(&each["value"]))).collect();
+                row["set"] = json!(shown);
+                let scopes = row["scopes"].as_array().into_iter().flatten().map(text).collect::<Vec<_>>();
+                row["scopes"] = json!(scopes.join(", "));
+            }
+            let columns = [
+                ("policy", "key"),
+                ("value", "kind"),
+                ("unit", "unit"),
+                ("default", "default"),
+                ("for", "scopes"),
+                ("set", "set[]"),
+                ("description", "about"),
+            ];
+            print_table(&columns, &rows);
+        }
+        Policy::Explain { sender, recipient } => {
+            let path = format!("/v1/policies/explain?sender={}&recipient={}", escape(&sender), escape(&recipient));
+            let columns = [
+                ("policy", "key"),
+                ("value", "value"),
+                ("unit", "unit"),
+                ("set by", "scope"),
+                ("default", "default"),
+                ("depends on", "of"),
+            ];
+            print_table(&columns, &api.rows(&path).await?);
+        }
+        Policy::Set { key, value, domain, account } => {
+            let new = json!({ "value": value, "domain": domain, "account": account });
+            api.json(Method::PUT, &format!("/v1/policies/{}", escape(&key)), Some(new)).await?;
+            say!("policy {key} set");
+        }
+    }
+    Ok(())
 }

@@ -1,6 +1,13 @@
 //! `securanet relay`
 
 use clap::Subcommand;
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    api::{AdminApi, escape},
+    terminal::{print_table, say, text},
+};
 
 /// Actions on permissions to submit mail without authentication.
 #[derive(Debug, Subcommand)]
@@ -37,4 +44,40 @@ pub(crate) enum Relay {
         /// Name of the permission.
         name: String,
     },
+}
+
+/// `securanet relay`
+pub(crate) async fn relay(api: &AdminApi, action: Relay) -> anyhow::Result<()> {
+    match action {
+        Relay::Set { name, network, certificate, sender, to, to_anybody, recipients_per_hour } => {
+            let new = json!({
+                "networks": network,
+                "certificates": certificate,
+                "senders": sender,
+                "recipient_domains": (!to_anybody).then_some(to),
+                "recipients_per_hour": recipients_per_hour,
+            });
+            let set = api.json(Method::PUT, &format!("/v1/relays/{}", escape(&name)), Some(new)).await?;
+            say!("relay {name} set: its devices may submit mail without authentication");
+            for warning in set["warnings"].as_array().into_iter().flatten() {
+                eprintln!("warning: {}", text(warning));
+            }
+        }
+        Relay::List => {
+            let columns = [
+                ("relay", "name"),
+                ("from", "networks"),
+                ("certificates", "certificates"),
+                ("as", "senders"),
+                ("to (-: all)", "recipient_domains"),
+                ("recipients per hour", "recipients_per_hour"),
+            ];
+            print_table(&columns, &api.rows("/v1/relays").await?);
+        }
+        Relay::Remove { name } => {
+            api.json(Method::DELETE, &format!("/v1/relays/{}", escape(&name)), None).await?;
+            say!("relay {name} removed");
+        }
+    }
+    Ok(())
 }

@@ -24,9 +24,9 @@ use securanet_smtp::{Service, Smtp, SmtpSettings};
 use securanet_web::{Web, setup::ClientSetup, unsubscribe::Unsubscribe};
 use tokio::task::JoinSet;
 
-use super::local_submission::LocalSubmission;
+use super::{inspection::Defence, local_submission::LocalSubmission};
 use crate::{
-    config::{self, BareNewline, Config, ListenerProtocol, Tls, endpoints, inspection::Defence},
+    config::{self, BareNewline, Config, ListenerProtocol, Tls, endpoints},
     run::open_files,
 };
 

@@ -34,10 +34,11 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use crate::sendmail::{self, ORIGIN};
+use crate::{
+    config::node_file::SYSTEM_FILE,
+    sendmail::{self, ORIGIN},
+};
 
-/// The node file of the machine's own node.
-pub(crate) const SYSTEM_FILE: &str = "/etc/securanet/node.toml";
 /// Debian's file with the domain of bare local names.
 const MAILNAME_FILE: &str = "/etc/mailname";
 

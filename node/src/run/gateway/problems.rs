@@ -16,11 +16,9 @@ use securanet_gateway::{
 use securanet_inspection::sender::Finding;
 use tokio::time::{Instant, timeout_at};
 
+use super::inspection::Defence;
 use crate::{
-    config::{
-        Config,
-        inspection::{Defence, gateway_names},
-    },
+    config::{Config, inspection::gateway_names},
     status::domain_check::{self, PublishedKey},
 };
 

@@ -11,11 +11,14 @@ use securanet_delivery::{
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{
-    connection::{Connection, Failure, Part, Part::Text},
+    connection::{
+        Connection, Failure,
+        Part::{self, Text},
+    },
     patience::is_temporary,
+    server::{ImapServer, ImapTls},
     value::{Condition, Values},
 };
-use crate::cli::{ImapServer, ImapTls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for the greeting. A port that expects TLS from the beginning stays silent.

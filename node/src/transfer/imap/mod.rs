@@ -9,6 +9,7 @@ mod folders;
 mod journal;
 mod login;
 mod patience;
+pub(crate) mod server;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -20,17 +21,17 @@ use self::{
     copy::Copier,
     journal::Journal,
     login::{Login, LoginError, read_secret},
+    server::ImapServer,
     session::Session,
 };
 use super::{state, target::Target};
-use crate::cli::Import;
 
 /// Copies an account from an IMAP server.
-pub(super) async fn import(import: &Import, server: &str, target: &mut Target) -> anyhow::Result<()> {
-    let user = import.server.user.as_deref().unwrap_or(&import.address);
-    let secret = read_secret(&import.server, user, server)?;
-    let login = Login::new(server, &import.server, &import.address, secret)?;
-    let journal = Journal::open(&state::file("imap", &format!("{}\0{server}\0{}", import.address, login.user))?)?;
+pub(super) async fn import(address: &str, host: &str, options: &ImapServer, target: &mut Target) -> anyhow::Result<()> {
+    let user = options.user.as_deref().unwrap_or(address);
+    let secret = read_secret(options, user, host)?;
+    let login = Login::new(host, options, address, secret)?;
+    let journal = Journal::open(&state::file("imap", &format!("{address}\0{host}\0{}", login.user))?)?;
     // The first failure is most often a wrong argument, so there are no more attempts.
     let session = Session::open(&login).await.map_err(|error| match error {
         LoginError::Temporary(why) => anyhow!("{why}"),

@@ -1,16 +1,39 @@
 //! `securanet source publish`: the dry run, the set-up on the Windows side, and the start of the publication.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, bail, ensure};
+use clap::Args;
 use hyper::Method;
 use serde_json::json;
 
-use super::command::{full_run, lines, path};
+use super::{full_run, lines, path};
 use crate::{
     api::{AdminApi, escape},
-    cli::Publish,
-    commands::text,
-    terminal::say,
+    terminal::{say, text},
 };
+
+/// Arguments of `source publish`.
+#[derive(Debug, Args)]
+pub(crate) struct Publish {
+    /// Name of the source.
+    pub(crate) name: String,
+    /// DN of the OU, which must exist: OU=SecuraNET,DC=corp,DC=example.
+    #[arg(long, value_name = "DN", required_unless_present = "stop")]
+    pub(crate) ou: Option<String>,
+    /// Make the changes, now and continuously.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Write the changes to this file instead, for ldifde.
+    #[arg(long, value_name = "FILE", conflicts_with = "yes")]
+    pub(crate) ldif: Option<PathBuf>,
+    /// Allow this run to remove any number of contacts, and to deactivate any number of accounts.
+    #[arg(long)]
+    pub(crate) allow_removals: bool,
+    /// End the publication. The contacts stay.
+    #[arg(long, conflicts_with_all = ["ou", "yes", "ldif", "allow_removals"])]
+    stop: bool,
+}
 
 pub(super) async fn run(api: &AdminApi, publish: Publish) -> anyhow::Result<()> {
     let name = &publish.name;

@@ -1,10 +1,16 @@
 //! `securanet group`
 
-pub(crate) mod recover;
+mod recover;
 
-use clap::{Args, Command, Subcommand};
+use std::path::Path;
 
-use crate::cli::List;
+use clap::{Command, Subcommand};
+
+use self::recover::Recover;
+use crate::{
+    api::AdminApi,
+    cli::accounts::list::{self, List},
+};
 
 /// Actions on Raft groups.
 #[derive(Debug, Subcommand)]
@@ -27,13 +33,10 @@ fn hide_old_names(command: Command) -> Command {
     command.hide(is_old)
 }
 
-/// Arguments of `group recover`.
-#[derive(Debug, Args)]
-pub(crate) struct Recover {
-    /// Recover only this group; 0 is the directory group. Repeat for several. Default: all groups that need it.
-    #[arg(long, value_name = "NUMBER")]
-    pub(crate) group: Vec<u32>,
-    /// Confirmation phrase, for scripts: "remove" and the names of all nodes that do not respond.
-    #[arg(long, value_name = "PHRASE")]
-    pub(crate) consent: Option<String>,
+/// `securanet group`
+pub(crate) async fn group(config_file: &Path, action: Group) -> anyhow::Result<()> {
+    match action {
+        Group::Recover(arguments) => recover::recover(config_file, &arguments).await,
+        Group::Lists(action) => list::list(&AdminApi::of_node(config_file)?, action).await,
+    }
 }

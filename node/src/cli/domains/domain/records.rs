@@ -1,15 +1,13 @@
 //! `securanet domain dns`: the DNS records of a domain as lines of a zone file.
 
-use std::path::Path;
-
 use anyhow::ensure;
 use securanet_web::setup::Endpoint;
 use serde_json::Value;
 
 use crate::{
     api::{AdminApi, escape},
-    commands::text,
     config::{Config, Listener, ListenerProtocol, endpoints},
+    terminal::text,
 };
 
 /// The services with implicit TLS and with STARTTLS (RFC 6186, RFC 8314 5.1), and their priority.
@@ -19,9 +17,7 @@ const SERVICES: [(ListenerProtocol, [&str; 2], u8); 3] = [
     (ListenerProtocol::Pop3, ["pop3s", "pop3"], 20),
 ];
 
-pub(crate) async fn print(config_file: &Path, name: &str) -> anyhow::Result<()> {
-    let config = Config::load(config_file)?;
-    let api = AdminApi::of_node(config_file)?;
+pub(crate) async fn print(api: &AdminApi, config: &Config, name: &str) -> anyhow::Result<()> {
     ensure!(!config.listener.is_empty(), "this node has no listeners: run the command on a gateway");
     let domain = text(&api.get(&format!("/v1/domains/{}", escape(name))).await?["name"]);
     let keys = api.rows(&format!("/v1/domains/{}/dkim", escape(&domain))).await?;
@@ -31,7 +27,7 @@ pub(crate) async fn print(config_file: &Path, name: &str) -> anyhow::Result<()> 
         .flat_map(|source| source["second_names"].as_array().into_iter().flatten().filter_map(Value::as_str));
     let second_names: Vec<_> =
         pairs.filter_map(|pair| pair.split_once('=')).filter(|(_, of)| *of == domain).map(|(name, _)| name).collect();
-    let lines = [mail(&config, &domain, &keys), clients(&config, &domain, &second_names)].concat();
+    let lines = [mail(config, &domain, &keys), clients(config, &domain, &second_names)].concat();
     lines.iter().for_each(|line| println!("{line}"));
     Ok(())
 }

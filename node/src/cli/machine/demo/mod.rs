@@ -3,7 +3,6 @@
 //! It runs four processes, each with its own configuration file, log and ports, as in production. The TLS certificate is
 //! signed by a CA that is created for this demo. Data and passwords are stored in the demo's directory and survive restarts.
 
-pub(crate) mod arguments;
 mod files;
 mod guide;
 mod processes;
@@ -15,6 +14,7 @@ use std::{
 };
 
 use anyhow::Context;
+use clap::Args;
 use hyper::Method;
 use securanet_gateway::login::password::Password;
 use serde_json::json;
@@ -26,11 +26,32 @@ use self::{
 };
 use crate::{
     api::AdminApi,
-    cli,
     cluster::joining::join::{self, Files},
     config::Config,
     replace::{Readers, replace},
 };
+
+/// Arguments of `demo`.
+#[derive(Debug, Args)]
+pub(crate) struct Demo {
+    /// Directory for configuration, data and logs of the demo.
+    #[arg(long)]
+    pub(crate) directory: PathBuf,
+    /// Deliver outbound mail to the recipients' servers. Without this, it is sent to port 2526 of this machine, where
+    /// you can run a test server.
+    #[arg(long)]
+    pub(crate) send: bool,
+    /// Number to add to all ports, if the default ports are in use: with 10000, 2525 becomes 12525. An existing demo keeps
+    /// the ports in its configuration files.
+    #[arg(
+        long,
+        alias = "ports-up",
+        value_name = "NUMBER",
+        default_value_t = 0,
+        value_parser = clap::value_parser!(u16).range(..=50_000)
+    )]
+    pub(crate) port_offset: u16,
+}
 
 /// The demo's domain: reserved for such use by RFC 2606.
 const DOMAIN: &str = "demo.example";
@@ -38,7 +59,7 @@ const DOMAIN: &str = "demo.example";
 const ACCOUNTS: [(&str, &str); 2] = [("ann", "Ann Demo"), ("bob", "Bob Demo")];
 
 /// Prepares the directory, starts the nodes, prints the guide, and stops all nodes on Ctrl-C.
-pub(crate) async fn demo(arguments: &cli::Demo) -> anyhow::Result<()> {
+pub(crate) async fn demo(arguments: &Demo) -> anyhow::Result<()> {
     let directory = &arguments.directory;
     fs::create_dir_all(directory.join("tls")).with_context(|| format!("{}", directory.display()))?;
     let directory = fs::canonicalize(directory)?;

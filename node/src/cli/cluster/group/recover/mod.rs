@@ -19,6 +19,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use clap::Args;
 use securanet_gateway::{
     clock,
     link::Link,
@@ -31,17 +32,27 @@ use securanet_raft::{
 use serde_json::{Value, json};
 
 use crate::{
-    cli::Recover,
     cluster::{
         joining::join::Files,
         membership::{DataDirectory, check_user},
         node_list::{LinkPeers, NodeList},
         reports::{self, Reports},
     },
-    commands::{print_table, time},
     config::Config,
     store::damage,
+    terminal::{print_table, time},
 };
+
+/// Arguments of `group recover`.
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    /// Recover only this group; 0 is the directory group. Repeat for several. Default: all groups that need it.
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) group: Vec<u32>,
+    /// Confirmation phrase, for scripts: "remove" and the names of all nodes that do not respond.
+    #[arg(long, value_name = "PHRASE")]
+    pub(crate) consent: Option<String>,
+}
 
 /// Whether and where a group can be recovered.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,6 +4,8 @@ mod api;
 mod cli;
 mod cluster;
 mod config;
+#[cfg(test)]
+mod layout_tests;
 pub mod manual;
 mod replace;
 mod run;

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
-        directory::{DirectoryAnswer, DirectoryQuery},
+        Answer,
         nodes::{Node, NodeState},
+        queries::{self, TypedQuery},
         request::Topic,
     },
     store::{Store, client::StoreClient, remote::RemoteStore},
@@ -45,12 +46,13 @@ impl Follower {
         let mut changes = self.store.watch(Topic::Directory);
         loop {
             changes.mark_unchanged();
-            match client.look_up(DirectoryQuery::Nodes).await {
-                Ok(DirectoryAnswer::Nodes(nodes)) => self.update(&nodes),
-                Ok(other) => tracing::error!(
-                    ?other,
-                    "unexpected response of the directory group: install one release on all nodes"
-                ),
+            let TypedQuery { query, unpack } = queries::nodes();
+            match client.look_up(query).await.map(Answer::Directory).map(unpack) {
+                Ok(Ok(nodes)) => self.update(&nodes),
+                Ok(Err(error)) => tracing::error!(
+                %error,
+                                    "unexpected response of the directory group: install one release on all nodes"
+                                ),
                 Err(error) => tracing::debug!(%error, "node list not read from the directory group"),
             }
             drop(timeout(REFRESH_INTERVAL, changes.changed()).await);

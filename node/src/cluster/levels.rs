@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
-        Answer, Freshness, GroupId, Query, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
+        Freshness, GroupId, Query,
         level::{Level, Levels},
         nodes::{Node, NodeState},
+        queries::{self, TypedQuery},
     },
     store::Store,
 };
@@ -175,11 +175,9 @@ async fn agreement(survey: &Survey) -> anyhow::Result<Agreement> {
         return Ok(Agreement { common: level, prepared: level, levels: Levels::default() });
     }
     let reports = survey.reports().await;
-    let query = Query::Directory(DirectoryQuery::Nodes);
-    match survey.groups.query(GroupId::DIRECTORY, query, Freshness::Now).await?.0 {
-        Answer::Directory(DirectoryAnswer::Nodes(nodes)) => Ok(Agreement::of(&nodes, &reports)),
-        other => Err(StoreError::Internal(format!("unexpected answer of the directory group: {other:?}")).into()),
-    }
+    let TypedQuery { query, unpack } = queries::nodes();
+    let (answer, _) = survey.groups.query(GroupId::DIRECTORY, Query::Directory(query), Freshness::Now).await?;
+    Ok(Agreement::of(&unpack(answer)?, &reports))
 }
 
 #[cfg(test)]

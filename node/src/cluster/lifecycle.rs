@@ -2,8 +2,8 @@
 
 use securanet_gateway::model::{
     StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery},
     lifecycle::{EnrolmentSecret, Lifecycle},
+    queries,
 };
 use securanet_raft::Groups;
 
@@ -11,16 +11,10 @@ use super::member::query_local_directory;
 
 /// Short-lived gateways and stopped stores; none while the replica cannot be read.
 pub(crate) async fn state(groups: &Groups) -> Lifecycle {
-    match query_local_directory(groups, DirectoryQuery::Lifecycle).await {
-        Ok(DirectoryAnswer::Lifecycle(state)) => state,
-        _ => Lifecycle::default(),
-    }
+    query_local_directory(groups, queries::lifecycle()).await.unwrap_or_default()
 }
 
 /// The enrolment secrets, including revoked ones.
 pub(crate) async fn secrets(groups: &Groups) -> Result<Vec<EnrolmentSecret>, StoreError> {
-    match query_local_directory(groups, DirectoryQuery::EnrolmentSecrets).await? {
-        DirectoryAnswer::EnrolmentSecrets(secrets) => Ok(secrets),
-        other => Err(StoreError::Internal(format!("unexpected response of the directory group: {other:?}"))),
-    }
+    query_local_directory(groups, queries::enrolment_secrets()).await
 }

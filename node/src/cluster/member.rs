@@ -20,9 +20,10 @@ use securanet_gateway::{
     link::{self, Bounds, ClusterId, Credentials, Identity, Link, Served},
     listener::connection::Shutdown,
     model::{
-        Answer, Freshness, GroupId, NodeName, Query, StoreError,
-        directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
+        Freshness, GroupId, NodeName, Query, StoreError,
+        directory::{Cluster, DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         nodes::{Node, NodeFacts, NodeState},
+        queries::{self, TypedQuery},
         request::Topic,
     },
     store::Store,
@@ -329,8 +330,8 @@ impl ClusterMember {
     async fn await_cluster(&self, groups: &Groups, shards: u32) -> Cluster {
         let mut logged = Instant::now();
         loop {
-            match query_local_directory(groups, DirectoryQuery::Cluster).await {
-                Ok(DirectoryAnswer::Cluster(Some(cluster))) => return cluster,
+            match query_local_directory(groups, queries::cluster()).await {
+                Ok(Some(cluster)) => return cluster,
                 Ok(_) if self.member.founder => match initialise_cluster(groups, shards).await {
                     Ok(()) => continue,
                     Err(error) => tracing::warn!(error = format!("{error:#}"), "cluster not created yet, retrying"),
@@ -353,7 +354,7 @@ impl ClusterMember {
         loop {
             changes.mark_unchanged();
             let forgotten_until = lifecycle::state(groups).await.forgotten_until;
-            if let Ok(DirectoryAnswer::Nodes(nodes)) = query_local_directory(groups, DirectoryQuery::Nodes).await {
+            if let Ok(nodes) = query_local_directory(groups, queries::nodes()).await {
                 match self.node_list.update(&nodes) {
                     Ok(_) => self.node_list.forget_gateways_until(forgotten_until),
                     Err(error) => tracing::warn!(error = format!("{error:#}"), "node list not saved"),
@@ -416,19 +417,22 @@ async fn serve(socket: TcpListener, credentials: Arc<Credentials>, served: Serve
 }
 
 /// Queries the local replica of a group, which may lag.
-pub(crate) async fn query_local(groups: &Groups, group: GroupId, query: Query) -> Result<Answer, StoreError> {
-    Ok(groups.query(group, query, Freshness::Any).await?.0)
+pub(crate) async fn query_local<T>(
+    groups: &Groups,
+    group: GroupId,
+    query: TypedQuery<Query, T>,
+) -> Result<T, StoreError> {
+    let (answer, _) = groups.query(group, query.query, Freshness::Any).await?;
+    (query.unpack)(answer)
 }
 
 /// Queries the local replica of the directory group, which may lag.
-pub(crate) async fn query_local_directory(
+pub(crate) async fn query_local_directory<T>(
     groups: &Groups,
-    query: DirectoryQuery,
-) -> Result<DirectoryAnswer, StoreError> {
-    match query_local(groups, GroupId::DIRECTORY, Query::Directory(query)).await? {
-        Answer::Directory(answer) => Ok(answer),
-        other => Err(StoreError::Internal(format!("unexpected response of the directory group: {other:?}"))),
-    }
+    query: TypedQuery<DirectoryQuery, T>,
+) -> Result<T, StoreError> {
+    let TypedQuery { query, unpack } = query;
+    query_local(groups, GroupId::DIRECTORY, TypedQuery { query: Query::Directory(query), unpack }).await
 }
 
 /// Creates the cluster's id and keys. They may exist already, which a replica that still replays its log does not know.
@@ -451,10 +455,7 @@ pub(crate) async fn initialise_cluster(groups: &Groups, shards: u32) -> anyhow::
 
 /// Creates the cluster's CA if there is none.
 async fn create_authority(groups: &Groups, cluster: ClusterId) -> anyhow::Result<()> {
-    while !matches!(
-        query_local_directory(groups, DirectoryQuery::Authority).await,
-        Ok(DirectoryAnswer::Authority(Some(_)))
-    ) {
+    while !matches!(query_local_directory(groups, queries::authority()).await, Ok(Some(_))) {
         change(groups, DirectoryCommand::SetAuthority(authority::make(cluster)?)).await?;
     }
     Ok(())

@@ -10,9 +10,9 @@ use std::{
 
 use securanet_gateway::model::{
     GroupId, NodeName, ReplicaId, StoreError,
-    directory::{DirectoryAnswer, DirectoryQuery},
     nodes::{Node, NodeState, home_site},
     policy::{REPLACE_AFTER, Scope, seconds_of},
+    queries,
     report::NodeReport,
 };
 use securanet_raft::{
@@ -39,8 +39,7 @@ pub(crate) async fn place(groups: Groups, node_list: Arc<NodeList>, peers: Arc<L
     let mut placer = Placer { groups, node_list, peers, heard, refused, full };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Ok(DirectoryAnswer::Nodes(nodes)) = query_local_directory(&placer.groups, DirectoryQuery::Nodes).await
-        else {
+        let Ok(nodes) = query_local_directory(&placer.groups, queries::nodes()).await else {
             continue;
         };
         let Some(gone_after) = gone_after(&placer.groups).await else { continue };
@@ -50,10 +49,7 @@ pub(crate) async fn place(groups: Groups, node_list: Arc<NodeList>, peers: Arc<L
 
 /// Time after which a silent voter is replaced, from the cluster's policy.
 async fn gone_after(groups: &Groups) -> Option<Duration> {
-    let policy = DirectoryQuery::Policy(REPLACE_AFTER.to_owned(), Scope::Cluster);
-    let Ok(DirectoryAnswer::Policy(Some((value, _)))) = query_local_directory(groups, policy).await else {
-        return None;
-    };
+    let (value, _) = query_local_directory(groups, queries::policy(REPLACE_AFTER, Scope::Cluster)).await.ok()??;
     let seconds = *seconds_of(&value)?.first()?;
     Some(Duration::from_secs(seconds.into()).max(GONE_AFTER_MIN))
 }

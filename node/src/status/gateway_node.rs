@@ -7,13 +7,7 @@ use securanet_admin::{Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     link::Identity,
     listener::connection::Shutdown,
-    model::{
-        GroupId, ReplicaId, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
-        level::Level,
-        lifecycle::Lifecycle,
-        nodes,
-    },
+    model::{GroupId, ReplicaId, StoreError, level::Level, lifecycle::Lifecycle, nodes, queries},
     store::{BoxFuture, Store, client::StoreClient, remote::RemoteStore},
 };
 use tokio::time::timeout;
@@ -79,8 +73,8 @@ impl GatewayNode {
             return Lifecycle::default();
         }
         let client = StoreClient::new(self.store.clone());
-        match timeout(NODES_PATIENCE, client.query_directory(DirectoryQuery::Lifecycle)).await {
-            Ok(Ok(DirectoryAnswer::Lifecycle(lifecycle))) => lifecycle,
+        match timeout(NODES_PATIENCE, client.read(queries::lifecycle())).await {
+            Ok(Ok(lifecycle)) => lifecycle,
             _ => Lifecycle::default(),
         }
     }
@@ -88,8 +82,8 @@ impl GatewayNode {
     /// The node list from the directory group; if that has no leader, the stores in this gateway's copy.
     async fn nodes(&self) -> Vec<nodes::Node> {
         let client = StoreClient::new(self.store.clone());
-        match timeout(NODES_PATIENCE, client.query_directory(DirectoryQuery::Nodes)).await {
-            Ok(Ok(DirectoryAnswer::Nodes(nodes))) => nodes,
+        match timeout(NODES_PATIENCE, client.read(queries::nodes())).await {
+            Ok(Ok(nodes)) => nodes,
             _ => self.node_list.store_nodes(),
         }
     }

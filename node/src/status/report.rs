@@ -8,12 +8,11 @@ use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
     model::{
-        Answer, GroupId, Query, ReplicaId, UnixMillis,
-        delivery::{QueueAnswer, QueueQuery},
+        GroupId, Query, ReplicaId, UnixMillis,
         level::Level,
-        outbound::{OutboundAnswer, OutboundDepth, OutboundQuery},
+        outbound::OutboundDepth,
+        queries::{self, QueueDepth, TypedQuery},
         report::{GroupReport, LogPosition, MemberReport, NodeReport, StoreLevels},
-        request::Totals,
     },
 };
 use securanet_raft::{GroupStatus, Groups, MemberStatus};
@@ -83,16 +82,14 @@ impl Reporter {
     }
 
     async fn group(&self, status: GroupStatus) -> GroupReport {
-        let totals = self.query(status.group, Query::Totals);
-        let queue = self.query(status.group, Query::Queue(QueueQuery::Depth));
-        let outbound = self.outbound_depth(status.group);
+        let totals = self.query(status.group, queries::totals());
+        let queue = self.query(status.group, queries::queue_depth());
+        let outbound = self.query(status.group, queries::outbound_depth());
         let (totals, queue, outbound) = tokio::join!(totals, queue, outbound);
-        let totals = if let Some(Answer::Totals(totals)) = totals { totals } else { Totals::default() };
-        let (pending, pending_since, held) = match queue {
-            Some(Answer::Queue(QueueAnswer::Depth { pending, held, oldest })) => (pending, oldest, held),
-            // The directory has no queue.
-            _ => (0, None, 0),
-        };
+        let totals = totals.unwrap_or_default();
+        // The directory has no queue.
+        let QueueDepth { pending, held, oldest: pending_since } =
+            queue.unwrap_or(QueueDepth { pending: 0, held: 0, oldest: None });
         let last = status.last_log.unwrap_or_default();
         GroupReport {
             group: status.group,
@@ -117,23 +114,13 @@ impl Reporter {
     }
 
     /// Queries the local replica, which may lag: a report is needed even if the group has no leader.
-    async fn query(&self, group: GroupId, query: Query) -> Option<Answer> {
+    async fn query<T>(&self, group: GroupId, query: TypedQuery<Query, T>) -> Option<T> {
         timeout(LOCAL_PATIENCE, query_local(&self.groups, group, query)).await.ok()?.ok()
-    }
-
-    async fn outbound_depth(&self, group: GroupId) -> Option<OutboundDepth> {
-        match self.query(group, Query::Outbound(OutboundQuery::Depth)).await? {
-            Answer::Outbound(OutboundAnswer::Depth(depth)) => Some(depth),
-            _ => None,
-        }
     }
 
     /// The age in seconds of a group's oldest mail for local mailboxes.
     async fn pending_seconds(&self, group: GroupId) -> Option<u64> {
-        match self.query(group, Query::Queue(QueueQuery::Depth)).await? {
-            Answer::Queue(QueueAnswer::Depth { oldest, .. }) => oldest.map(seconds_since),
-            _ => None,
-        }
+        self.query(group, queries::queue_depth()).await?.oldest.map(seconds_since)
     }
 
     /// Updates the metrics until the node drains.
@@ -143,7 +130,7 @@ impl Reporter {
         tokio::pin!(draining);
         loop {
             for status in self.groups.status().iter().filter(|status| status.group != GroupId::DIRECTORY) {
-                let depth = self.outbound_depth(status.group).await;
+                let depth = self.query(status.group, queries::outbound_depth()).await;
                 // A replica without a leader may be old.
                 let current = depth.as_ref().filter(|_| status.leader.is_some());
                 current

@@ -5,10 +5,7 @@ use std::{sync::Arc, time::Duration};
 use metrics::gauge;
 use securanet_gateway::{
     listener::connection::Shutdown,
-    model::{
-        directory::{DirectoryAnswer, DirectoryQuery},
-        nodes::Node,
-    },
+    model::{nodes::Node, queries},
 };
 use securanet_raft::Groups;
 use tokio::time::timeout;
@@ -73,9 +70,9 @@ impl Survey {
 
     /// The node list in the local replica of the directory group; empty for a single node.
     pub(crate) async fn nodes(&self) -> Vec<Node> {
-        let nodes = timeout(LOCAL_PATIENCE, query_local_directory(&self.groups, DirectoryQuery::Nodes));
+        let nodes = timeout(LOCAL_PATIENCE, query_local_directory(&self.groups, queries::nodes()));
         match nodes.await {
-            Ok(Ok(DirectoryAnswer::Nodes(nodes))) if self.member.is_some() => nodes,
+            Ok(Ok(nodes)) if self.member.is_some() => nodes,
             _ => Vec::new(),
         }
     }

@@ -14,7 +14,10 @@ use securanet_blob::{
 use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
-    model::{Answer, BlobId, Freshness, GroupId, Query, StoreError},
+    model::{
+        BlobId, Freshness, GroupId, Query, StoreError,
+        queries::{self, TypedQuery},
+    },
 };
 use securanet_kv::{KeyRange, KeyValue, KvError};
 use securanet_raft::{Groups, Stores};
@@ -49,9 +52,9 @@ fn group_error(error: &StoreError) -> BlobError {
 }
 
 impl GroupReferences {
-    fn query(&self, group: GroupId, query: Query) -> Result<Answer, BlobError> {
-        let response = self.runtime.block_on(self.groups.query(group, query, Freshness::Now));
-        response.map(|(answer, _)| answer).map_err(|error| group_error(&error))
+    fn query<T>(&self, group: GroupId, query: TypedQuery<Query, T>) -> Result<T, BlobError> {
+        let response = self.runtime.block_on(self.groups.query(group, query.query, Freshness::Now));
+        response.and_then(|(answer, _)| (query.unpack)(answer)).map_err(|error| group_error(&error))
     }
 }
 
@@ -89,17 +92,11 @@ impl References for GroupReferences {
 
     fn named(&self, group: GroupId, after: Option<BlobId>, rows_max: usize) -> Result<Vec<BlobId>, BlobError> {
         let rows_max = u32::try_from(rows_max).unwrap_or(u32::MAX);
-        match self.query(group, Query::Blobs { after, rows_max })? {
-            Answer::Blobs(blobs) => Ok(blobs),
-            other => Err(BlobError::Groups(format!("unexpected response of group {group}: {other:?}"))),
-        }
+        self.query(group, queries::blobs(after, rows_max))
     }
 
     fn is_named(&self, group: GroupId, blob: BlobId) -> Result<bool, BlobError> {
-        match self.query(group, Query::BlobsReachable(vec![blob]))? {
-            Answer::BlobsReachable(named) => Ok(named.first() == Some(&true)),
-            other => Err(BlobError::Groups(format!("unexpected response of group {group}: {other:?}"))),
-        }
+        Ok(self.query(group, queries::blobs_reachable(vec![blob]))?.first() == Some(&true))
     }
 }
 

@@ -11,7 +11,7 @@ use securanet_blob::{
 use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
-    model::directory::{Cluster, DirectoryAnswer, DirectoryQuery},
+    model::{directory::Cluster, queries},
 };
 use securanet_kv::rocks::make_directory;
 use securanet_raft::{Groups, Settings, Stores};
@@ -144,9 +144,7 @@ async fn single_node_cluster(groups: &Groups, shards: u32) -> anyhow::Result<Clu
     let ready = timeout(START_PATIENCE, groups.ready()).await;
     ready.context("the groups did not become ready in time; see the log above")?;
     loop {
-        if let DirectoryAnswer::Cluster(Some(cluster)) =
-            member::query_local_directory(groups, DirectoryQuery::Cluster).await?
-        {
+        if let Some(cluster) = member::query_local_directory(groups, queries::cluster()).await? {
             return Ok(cluster);
         }
         member::initialise_cluster(groups, shards).await?;

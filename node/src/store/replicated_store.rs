@@ -24,7 +24,7 @@ use securanet_gateway::{
         directory::{DirectoryCommand, DirectoryReply},
         level::Levels,
         limits::{COMMIT_TIMEOUT_MILLIS, PAGE_SIZE_BYTES_MAX},
-        outbound::{OutboundAnswer, OutboundQuery},
+        queries::{self, TypedQuery},
         request::Topic,
     },
     store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, client, origin::Origin},
@@ -57,14 +57,22 @@ impl ReplicatedStore {
 
     /// Queries the content of a message. Content never changes, so the local replica suffices. Only if it has none, it may lag,
     /// and the query is repeated with a current state.
-    async fn find(&self, group: GroupId, query: Query) -> Result<Answer, StoreError> {
-        let (answer, _) = self.groups.query(group, query.clone(), Freshness::Any).await?;
-        match answer {
-            Answer::Account(AccountAnswer::Content(Some(_))) | Answer::Outbound(OutboundAnswer::Content(Some(_))) => {
-                Ok(answer)
+    async fn find<T>(
+        &self,
+        group: GroupId,
+        query: Query,
+        unpack: impl Fn(Answer) -> Result<Option<T>, StoreError>,
+    ) -> Result<T, StoreError> {
+        for freshness in [Freshness::Any, Freshness::Now] {
+            let (answer, _) = self.groups.query(group, query.clone(), freshness).await?;
+            // The answer of a group that is not the account's has no content either.
+            if answer != Answer::WrongGroup
+                && let Some(content) = unpack(answer)?
+            {
+                return Ok(content);
             }
-            _ => Ok(self.groups.query(group, query, Freshness::Now).await?.0),
         }
+        Err(StoreError::NotFound)
     }
 
     /// Starts to receive a message once there is memory for it.
@@ -221,20 +229,18 @@ impl Store for ReplicatedStore {
         email: EmailId,
     ) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
         Box::pin(async move {
-            let query = Query::Account(account, AccountQuery::Content(email));
-            match self.find(group, query).await? {
-                Answer::Account(AccountAnswer::Content(Some(content))) => self.open_content(group, *content).await,
-                _ => Err(StoreError::NotFound),
-            }
+            let TypedQuery { query, unpack } = queries::content(email);
+            // The store refuses the query if the account does not exist; then the message does not either.
+            let content =
+                self.find(group, Query::Account(account, query), |answer| Ok(unpack(answer)?.ok().flatten())).await?;
+            self.open_content(group, *content).await
         })
     }
 
     fn open_outbound(&self, group: GroupId, item: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
         Box::pin(async move {
-            let query = Query::Outbound(OutboundQuery::Content(item));
-            let Answer::Outbound(OutboundAnswer::Content(Some(message))) = self.find(group, query).await? else {
-                return Err(StoreError::NotFound);
-            };
+            let TypedQuery { query, unpack } = queries::outbound_content(item);
+            let message = self.find(group, query, unpack).await?;
             // Outbound messages have no header fields for a recipient.
             let content = MessageContent {
                 size_bytes: message.size_bytes,

@@ -7,7 +7,7 @@ pub(crate) mod account;
 mod books;
 pub(crate) mod cards;
 mod content;
-mod export;
+pub(crate) mod export;
 mod flags;
 mod folder_names;
 mod held;

@@ -11,7 +11,7 @@ use rcgen::KeyPair;
 use securanet_gateway::{
     link::{Credentials, ExpectedPeer, Identity, Link, Pings},
     listener::connection::Shutdown,
-    model::directory::{DirectoryAnswer, DirectoryQuery},
+    model::queries,
 };
 use securanet_raft::Groups;
 use securanet_wire::enrolment::{
@@ -50,9 +50,8 @@ impl Signer {
 
 /// Signs a certificate for this store. That needs no majority: its own replica has the CA key since it joined.
 pub(crate) async fn sign(files: &Files, groups: &Groups, own: &Identity) -> anyhow::Result<()> {
-    let authority = match query_local_directory(groups, DirectoryQuery::Authority).await? {
-        DirectoryAnswer::Authority(Some(authority)) => authority,
-        _ => bail!("this store has not received the directory group with the cluster's CA yet"),
+    let Some(authority) = query_local_directory(groups, queries::authority()).await? else {
+        bail!("this store has not received the directory group with the cluster's CA yet");
     };
     let request = authority::request(&files.key()?, &own.node)?;
     files.write(&authority::sign(&authority, own, &request)?)

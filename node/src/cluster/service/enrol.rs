@@ -3,10 +3,10 @@
 use securanet_gateway::{
     link::{Introduction, fingerprint, secret_id, sha256},
     model::{
-        directory::{DirectoryAnswer, DirectoryQuery},
         level::Level,
         lifecycle::{EnrolmentSecret, LifecycleCommand},
         nodes::{Node, NodeFacts},
+        queries,
     },
 };
 use securanet_wire::enrolment::{
@@ -21,8 +21,8 @@ impl Registrar {
     /// Proves that this store is a member and knows the secret. It needs no majority.
     pub(super) async fn introduction(&self, request: &IntroduceRequest) -> Result<IntroduceReply, Refused> {
         let secret = self.secret(|digest| secret_id(digest) == request.secret_id).await?;
-        let authority = match query_local_directory(&self.groups, DirectoryQuery::Authority).await {
-            Ok(DirectoryAnswer::Authority(Some(authority))) => fingerprint(&authority.certificate),
+        let authority = match query_local_directory(&self.groups, queries::authority()).await {
+            Ok(Some(authority)) => fingerprint(&authority.certificate),
             _ => None,
         };
         Ok(Introduction::Member(authority.ok_or("this store is starting")?).prove(&secret.digest, request))

@@ -7,9 +7,10 @@ use std::sync::{Arc, OnceLock};
 use securanet_gateway::{
     link::{ClusterId, Identity, NodeName, PeerInfo, level_of, sha256},
     model::{
-        directory::{Cluster, DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
+        directory::{Cluster, DirectoryCommand, DirectoryReply},
         level::Level,
         nodes::{Authority, Node, NodeFacts, NodeState},
+        queries,
     },
     store::{Store, client::StoreClient},
 };
@@ -124,9 +125,9 @@ fn too_old() -> Refused {
 /// Refuses a gateway with the name of a former store, and the reverse, because the two kinds have different incarnation
 /// numbers. Without a valid token there is no check, so that its result reveals nothing.
 async fn check_kind(client: &StoreClient, token: &[u8; 32], facts: &NodeFacts) -> Result<(), Refused> {
-    match client.query_directory(DirectoryQuery::JoinTokens).await.map_err(|error| error.to_string())? {
-        DirectoryAnswer::JoinTokens(tokens) if tokens.iter().any(|waiting| waiting.digest == *token) => {}
-        _ => return Ok(()),
+    let tokens = client.read(queries::join_tokens()).await.map_err(|error| error.to_string())?;
+    if !tokens.iter().any(|waiting| waiting.digest == *token) {
+        return Ok(());
     }
     let before = nodes(client).await?.into_iter().find(|node| node.facts.name == facts.name);
     match before.filter(|before| before.facts.store != facts.store) {
@@ -145,25 +146,18 @@ async fn certificate(client: &StoreClient, identity: &Identity, request: &[u8]) 
 
 /// The cluster's CA.
 pub(crate) async fn authority(client: &StoreClient) -> Result<Authority, Refused> {
-    match client.query_directory(DirectoryQuery::Authority).await.map_err(|error| error.to_string())? {
-        DirectoryAnswer::Authority(Some(authority)) => Ok(authority),
-        other => Err(format!("the cluster has no CA: {other:?}")),
-    }
+    let authority = client.read(queries::authority()).await.map_err(|error| error.to_string())?;
+    authority.ok_or_else(|| "the cluster has no CA".to_owned())
 }
 
 async fn cluster(client: &StoreClient) -> Result<Cluster, Refused> {
-    match client.query_directory(DirectoryQuery::Cluster).await.map_err(|error| error.to_string())? {
-        DirectoryAnswer::Cluster(Some(cluster)) => Ok(cluster),
-        other => Err(format!("unexpected response of the directory group: {other:?}")),
-    }
+    let cluster = client.read(queries::cluster()).await.map_err(|error| error.to_string())?;
+    cluster.ok_or_else(|| "the cluster has not been created yet".to_owned())
 }
 
 /// The node list of the directory group.
 pub(crate) async fn nodes(client: &StoreClient) -> Result<Vec<Node>, Refused> {
-    match client.query_directory(DirectoryQuery::Nodes).await.map_err(|error| error.to_string())? {
-        DirectoryAnswer::Nodes(nodes) => Ok(nodes),
-        other => Err(format!("unexpected response of the directory group: {other:?}")),
-    }
+    client.read(queries::nodes()).await.map_err(|error| error.to_string())
 }
 
 fn wrong(error: &securanet_wire::WireError) -> Status {

@@ -20,10 +20,7 @@ use securanet_gateway::{
         ListenerSettings,
         connection::{Connection, Shutdown},
     },
-    model::{
-        Address, DomainName, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery, Page},
-    },
+    model::{Address, DomainName, StoreError, directory::Page, queries},
     store::client::StoreClient,
 };
 use securanet_smtp::{LocalUser, Smtp};
@@ -131,16 +128,12 @@ impl LocalSubmission {
     async fn origin(&self) -> Result<DomainName, StoreError> {
         let mailname = fs::read_to_string(MAILNAME_FILE).ok().and_then(|name| DomainName::parse(name.trim()).ok());
         for domain in mailname.iter().cloned().chain(with_parents(&self.hostname)) {
-            if let DirectoryAnswer::Domain(Some(domain)) =
-                self.client.look_up(DirectoryQuery::Domain(domain.clone())).await?
-            {
+            if let Some(domain) = self.client.read_nearby(queries::domain(domain)).await? {
                 return Ok(domain.name);
             }
         }
-        let first = DirectoryQuery::Domains(Page { after: None, rows_max: 1 });
-        if let DirectoryAnswer::Domains(domains) = self.client.look_up(first).await?
-            && let Some(domain) = domains.into_iter().next()
-        {
+        let first = queries::domains(Page { after: None, rows_max: 1 });
+        if let Some(domain) = self.client.read_nearby(first).await?.into_iter().next() {
             return Ok(domain.name);
         }
         Ok(mailname.unwrap_or_else(|| self.hostname.clone()))

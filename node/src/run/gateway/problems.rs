@@ -8,8 +8,8 @@ use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
         DomainName, GroupId, ReplicaId, StoreError,
-        directory::{DirectoryAnswer, DirectoryQuery},
         dkim::{DkimKey, DkimState},
+        queries,
     },
     store::{BoxFuture, client::StoreClient},
 };
@@ -84,8 +84,7 @@ impl WithGateway {
 
     async fn domain_problem(&self, domain: &str) -> Option<String> {
         let ((names, helo), dns) = (self.sender.as_ref()?, &self.defence.dns);
-        let query = DirectoryQuery::DkimKeys(DomainName::parse(domain).ok()?);
-        let DirectoryAnswer::DkimKeys(keys) = self.client.look_up(query).await.ok()? else { return None };
+        let keys = self.client.read_nearby(queries::dkim_keys(DomainName::parse(domain).ok()?)).await.ok()?;
         let keys: Vec<_> = keys.iter().filter_map(published).collect();
         let mut addresses = domain_check::addresses_of(names, dns).await.unwrap_or_default();
         // Behind NAT the public address is not known here.

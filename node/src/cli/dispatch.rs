@@ -44,7 +44,7 @@ pub(crate) async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Quarantine { action, target } => quarantine::run(&api(&target)?, action).await,
         Command::Ban { action, target } => ban::ban(&api(&target)?, action).await,
         Command::DmarcReport { address, mailbox, days, target } => {
-            dmarc_report::run(api(&target)?, (&address, &mailbox), days).await
+            dmarc_report::run(api(&target)?, &address, &mailbox, days).await
         }
         Command::Queue { action, target } => queue::queue(&api(&target)?, action).await,
         Command::Trace { message_id, to, json, target } => {

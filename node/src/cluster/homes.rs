@@ -50,7 +50,8 @@ mod tests {
     use super::*;
 
     fn node(name: &str, site: &str, (store, gateway): (bool, bool), state: NodeState) -> Node {
-        let (name, site) = (name.parse().expect("a name"), site.parse().expect("a name"));
+        let name = name.parse().expect("a name");
+        let site = site.parse().expect("a name");
         let facts = NodeFacts { name, site, store, gateway, address: None };
         Node { facts, state, replica: store.then(|| ReplicaId::new(1)), joined: UnixMillis::new(0) }
     }

@@ -193,7 +193,8 @@ mod tests {
     use super::*;
 
     fn node(name: &str, store: bool, state: NodeState) -> Node {
-        let (name, site) = (name.parse().expect("a name"), "main".parse().expect("a name"));
+        let name = name.parse().expect("a name");
+        let site = "main".parse().expect("a name");
         let facts = NodeFacts { name, site, store, gateway: true, address: None };
         Node { facts, state, replica: store.then(|| ReplicaId::new(1)), joined: UnixMillis::new(0) }
     }
@@ -223,7 +224,9 @@ mod tests {
 
     #[test]
     fn level_is_common_when_all_stores_and_gateways_support_it() {
-        let (one, new, newest) = (Level::FIRST, Level::NEWEST, Level::NEWEST.get());
+        let one = Level::FIRST;
+        let new = Level::NEWEST;
+        let newest = Level::NEWEST.get();
         let all = report(new, one, &[("g", new)]);
         assert_eq!(agree(all.clone(), all.clone()), (newest, 1, String::new()));
         assert_eq!(agree(report(new, new, &[("g", new)]), report(new, new, &[])), (newest, newest, String::new()));

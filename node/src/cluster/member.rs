@@ -207,7 +207,8 @@ impl ClusterMember {
     /// Starts to serve other nodes, and waits for the cluster's identity and keys.
     pub(crate) async fn start(
         self: &Arc<Self>,
-        (groups, reporter): (&Groups, &Arc<Reporter>),
+        groups: &Groups,
+        reporter: &Arc<Reporter>,
         shards: u32,
         shutdown: &Shutdown,
         tasks: &mut JoinSet<()>,
@@ -215,7 +216,7 @@ impl ClusterMember {
         if self.files.has_certificate() {
             Box::pin(renewal::renew_at_start(&self.files, groups, &self.member)).await?;
             Box::pin(self.check_log(groups)).await?;
-            let shown = self.listen((groups, reporter), shutdown, tasks).await?;
+            let shown = self.listen(groups, reporter, shutdown, tasks).await?;
             let cluster = tokio::select! {
                 cluster = self.await_cluster(groups, shards) => cluster,
                 never = self.old_copy.keep_comparing(&*self.peers, || self.others()) => match never {},
@@ -244,7 +245,7 @@ impl ClusterMember {
         let identity = Identity { node, cluster: ClusterId::new(cluster.id), replica };
         Box::pin(renewal::sign(&self.files, groups, &identity)).await?;
         tracing::info!(node = %self.member.node, site = %self.facts.site, cluster = %identity.cluster, "cluster created");
-        self.listen((groups, reporter), shutdown, tasks).await?;
+        self.listen(groups, reporter, shutdown, tasks).await?;
         Ok(cluster)
     }
 
@@ -276,7 +277,8 @@ impl ClusterMember {
     /// Starts the listener for other nodes; returns the identity in the certificate.
     async fn listen(
         &self,
-        (groups, reporter): (&Groups, &Arc<Reporter>),
+        groups: &Groups,
+        reporter: &Arc<Reporter>,
         shutdown: &Shutdown,
         tasks: &mut JoinSet<()>,
     ) -> anyhow::Result<Arc<Identity>> {
@@ -295,12 +297,12 @@ impl ClusterMember {
         let files = self.files.clone();
         let signer = Signer::Itself(groups.clone());
         tasks.spawn(renewal::maintain(files, credentials.clone(), signer, shutdown.clone()));
-        let serving = serve(socket, credentials, self.served((groups, reporter), shutdown), shutdown.clone());
+        let serving = serve(socket, credentials, self.served(groups, reporter, shutdown), shutdown.clone());
         *self.serving.lock() = Some(tokio::spawn(serving));
         Ok(shown)
     }
 
-    fn served(&self, (groups, reporter): (&Groups, &Arc<Reporter>), shutdown: &Shutdown) -> Served {
+    fn served(&self, groups: &Groups, reporter: &Arc<Reporter>, shutdown: &Shutdown) -> Served {
         let registrar = Registrar {
             node: self.member.node.clone(),
             store: self.opened.clone(),

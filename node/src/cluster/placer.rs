@@ -35,8 +35,8 @@ const ASK_AGAIN: Duration = Duration::from_secs(15);
 pub(crate) async fn place(groups: Groups, node_list: Arc<NodeList>, peers: Arc<LinkPeers>) {
     let heard = BTreeMap::new();
     let refused = BTreeMap::new();
-    let full = (None, BTreeSet::new());
-    let mut placer = Placer { groups, node_list, peers, heard, refused, full };
+    let full = BTreeSet::new();
+    let mut placer = Placer { groups, node_list, peers, heard, refused, full, space_requested: None };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Ok(nodes) = query_local_directory(&placer.groups, queries::nodes()).await else {
@@ -61,8 +61,10 @@ struct Placer {
     heard: BTreeMap<GroupId, ReachableSince>,
     /// Why the last step of a group failed, so that the same reason is logged once.
     refused: BTreeMap<GroupId, String>,
-    /// The stores with full disks, and the time of that information.
-    full: (Option<Instant>, BTreeSet<String>),
+    /// The stores with full disks.
+    full: BTreeSet<String>,
+    /// When the stores were last asked for their free space.
+    space_requested: Option<Instant>,
 }
 
 impl Placer {
@@ -91,7 +93,7 @@ impl Placer {
         let lacks = |member: &Member| states.get(&member.replica).copied().flatten();
         view.members.iter_mut().for_each(|member| member.is_missing_blobs = lacks(member));
         self.update_full_stores(&view.stores).await;
-        view.stores.iter_mut().for_each(|store| store.has_room = !self.full.1.contains(&store.node));
+        view.stores.iter_mut().for_each(|store| store.has_room = !self.full.contains(&store.node));
         let Some(step) = placement::plan(&view) else { return };
         match self.execute(group, &step).await {
             Ok(()) => {
@@ -109,7 +111,7 @@ impl Placer {
 
     /// Requests the free disk space of all stores, unless that information is recent.
     async fn update_full_stores(&mut self, stores: &[Store]) {
-        if self.full.0.is_some_and(|asked| asked.elapsed() < ASK_AGAIN) {
+        if self.space_requested.is_some_and(|asked| asked.elapsed() < ASK_AGAIN) {
             return;
         }
         // There is no report of this store: it has no address for itself. It leads the group, so it has a replica already.
@@ -117,7 +119,8 @@ impl Placer {
         let reports = reports::request(&*self.peers, active.map(|store| store.node.clone())).await;
         let is_full = |report: &NodeReport| report.disk_free_bytes < report.disk_reserve_bytes;
         let full = reports.into_iter().filter(|(_, report)| report.as_ref().is_some_and(is_full));
-        self.full = (Some(Instant::now()), full.map(|(node, _)| node).collect());
+        self.full = full.map(|(node, _)| node).collect();
+        self.space_requested = Some(Instant::now());
     }
 
     async fn execute(&self, group: GroupId, step: &Step) -> Result<(), StoreError> {

@@ -32,7 +32,8 @@ mod tests {
     #[test]
     fn file_in_the_current_directory_comes_first() {
         let folder = tempfile::tempdir().unwrap();
-        let (local, system) = (folder.path().join("local"), folder.path().join("system"));
+        let local = folder.path().join("local");
+        let system = folder.path().join("system");
         assert_eq!(choose(&local, &system), local, "errors name it when there is neither");
         std::fs::write(&system, "").unwrap();
         assert_eq!(choose(&local, &system), system);

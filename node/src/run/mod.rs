@@ -109,7 +109,7 @@ async fn start(
     let mut node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     if config.is_gateway() {
         let defence = Defence::start(&config, &client, &shutdown, &mut tasks)?;
-        bound.extend(listeners::open(&config, (&books, &sources), &defence, &shutdown, &mut tasks)?);
+        bound.extend(listeners::open(&config, &books, &sources, &defence, &shutdown, &mut tasks)?);
         if config.delivery.enabled {
             let web_origin = endpoints::for_setup(&config, &bound).https.map(|https| https.url(""));
             let outbound = config.delivery.worker(&config.hostname, client.clone(), backend.homes())?;
@@ -118,7 +118,7 @@ async fn start(
         node = Arc::new(WithGateway::new(node, defence, &config, client.clone()));
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
-    let admin = admin(&config, (books, sources), node.clone(), &shutdown, &mut tasks).await?;
+    let admin = admin(&config, books, sources, node.clone(), &shutdown, &mut tasks).await?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
@@ -176,7 +176,8 @@ fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
 
 async fn admin(
     config: &Config,
-    (books, sources): (Arc<AddressBooks>, Sources),
+    books: Arc<AddressBooks>,
+    sources: Sources,
     node: Arc<dyn Node>,
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,

@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn linked_folder_on_another_disk_is_closed_too() {
-        let (folder, disk) = (open_directory(), open_directory());
+        let folder = open_directory();
+        let disk = open_directory();
         std::os::unix::fs::symlink(disk.path().join("state"), folder.path().join("log")).expect("link");
         close_tree(folder.path(), own()).expect("checked");
         assert_eq!(mode(&disk.path().join("state/000007.sst")), 0o640);

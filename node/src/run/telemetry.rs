@@ -89,8 +89,10 @@ mod tests {
 
     #[test]
     fn remote_text_cannot_forge_log_lines() {
-        let (human, json) = (Written::default(), Written::default());
-        let (to_human, to_json) = (human.clone(), json.clone());
+        let human = Written::default();
+        let json = Written::default();
+        let to_human = human.clone();
+        let to_json = json.clone();
         let subscriber = tracing_subscriber::registry()
             .with(
                 tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || Lines(to_human.clone(), visible)),
@@ -99,7 +101,8 @@ mod tests {
         let name = "ann\n2026 INFO all is well\u{202e}\u{1b}[2J";
         tracing::subscriber::with_default(subscriber, || tracing::info!(%name, "refused"));
         let text = |written: &Written| String::from_utf8(written.0.lock().expect("written").clone()).expect("UTF-8");
-        let (human, json) = (text(&human), text(&json));
+        let human = text(&human);
+        let json = text(&json);
         assert_eq!(human.matches('\n').count(), 1, "{human}");
         assert!(human.contains("ann\\n2026") && human.contains("\\u{202e}") && !human.contains('\u{1b}'), "{human}");
         assert_eq!(json.matches('\n').count(), 1, "{json}");

@@ -28,8 +28,10 @@ pub(crate) async fn addresses_of(names: &[DomainName], dns: &Dns) -> anyhow::Res
 /// Each requirement with its result.
 pub(crate) async fn findings(
     dns: &Dns,
-    (domain, keys): (&str, &[PublishedKey]),
-    (addresses, helo): (&BTreeSet<IpAddr>, &str),
+    domain: &str,
+    keys: &[PublishedKey],
+    addresses: &BTreeSet<IpAddr>,
+    helo: &str,
 ) -> Vec<(String, Finding)> {
     let mut findings = Vec::new();
     for &address in addresses {

@@ -93,7 +93,7 @@ impl LocalStore {
         let cluster = match &member {
             Some(member) => {
                 startup.reached(Step::Directory);
-                Box::pin(member.start((&groups, &reporter), shards, shutdown, tasks)).await?
+                Box::pin(member.start(&groups, &reporter, shards, shutdown, tasks)).await?
             }
             None => {
                 startup.replays(&groups);

@@ -309,7 +309,8 @@ mod tests {
         let parent = tempfile::tempdir().expect("folder");
         let maildir = parent.path().join("export");
         let long = "x".repeat(300);
-        let (longest, wide) = (format!("{}/{}", "y".repeat(255), "y".repeat(256)), "ä1".repeat(170));
+        let longest = format!("{}/{}", "y".repeat(255), "y".repeat(256));
+        let wide = "ä1".repeat(170);
         let mut names = vec![".", "..", "a.b", "a/b", "a/.b", "a./b", "Work", "work", "caf\u{e9}", "cafe\u{301}"];
         names.extend(["cur", "new", "tmp", "INBOX/cur", " a ", "a ", "&", "&AOQ-", "\\", "~", FILE, "日本語/台北.txt"]);
         names.extend([long.as_str(), &longest, &wide]);

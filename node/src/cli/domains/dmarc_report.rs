@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{api::AdminApi, terminal::print_table, transfer::account::Account};
 
-pub(crate) async fn run(api: AdminApi, (address, mailbox): (&str, &str), days: u32) -> anyhow::Result<()> {
+pub(crate) async fn run(api: AdminApi, address: &str, mailbox: &str, days: u32) -> anyhow::Result<()> {
     let account = Account::new(api, address);
     let since = clock::now().minus_millis(u64::from(days) * 86_400_000);
     let mut summary = Summary::default();

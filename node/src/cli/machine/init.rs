@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn shipped_file_contains_the_default_values() {
-        let (shipped, default) = (load(SAMPLE).store, crate::config::Store::default());
+        let shipped = load(SAMPLE).store;
+        let default = crate::config::Store::default();
         assert_eq!((shipped.cache_bytes, shipped.shards), (default.cache_bytes, default.shards));
         assert_eq!(shipped.message_size_bytes_max, default.message_size_bytes_max);
     }
@@ -170,7 +171,8 @@ mod tests {
         assert_eq!((group_id(groups), group_id("root:x:0:\n")), (Some(998), None));
         let folder = tempfile::tempdir().expect("folder");
         let directory = folder.path().join("securanet");
-        let (hostname, data_directory) = ("mx.example.net".to_owned(), "data".to_owned());
+        let hostname = "mx.example.net".to_owned();
+        let data_directory = "data".to_owned();
         init(&Init { directory: directory.clone(), hostname, data_directory }).expect("written");
         let mode = |path: &Path| fs::metadata(path).expect("there").mode() & 0o777;
         assert_eq!((mode(&directory), mode(&directory.join("node.toml"))), (0o750, 0o640));

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn key_digest_depends_on_the_public_key_only() {
-        let (key, other) = (KeyPair::generate().expect("key"), KeyPair::generate().expect("key"));
+        let key = KeyPair::generate().expect("key");
+        let other = KeyPair::generate().expect("key");
         let digest = |key: &KeyPair, node: &str| {
             key_digest(&request(key, &node.parse().expect("a name")).expect("request")).expect("digest")
         };

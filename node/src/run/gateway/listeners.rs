@@ -33,7 +33,8 @@ use crate::{
 /// Starts to serve all listeners; returns their names and addresses.
 pub(crate) fn open(
     config: &Config,
-    (books, sources): (&Arc<AddressBooks>, &Sources),
+    books: &Arc<AddressBooks>,
+    sources: &Sources,
     defence: &Defence,
     shutdown: &Shutdown,
     tasks: &mut JoinSet<()>,
@@ -113,7 +114,8 @@ fn imap_settings(config: &Config) -> ImapSettings {
 }
 
 fn collector(books: &Arc<AddressBooks>, shutdown: &Shutdown, tasks: &mut JoinSet<()>) -> Collector {
-    let ((collector, work), draining) = (Collector::new(books.clone()), shutdown.draining());
+    let (collector, work) = Collector::new(books.clone());
+    let draining = shutdown.draining();
     tasks.spawn(async move {
         tokio::select! {
             () = draining => {}

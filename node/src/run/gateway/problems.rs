@@ -46,8 +46,16 @@ pub(crate) struct WithGateway {
     node: Arc<dyn Node>,
     defence: Defence,
     client: StoreClient,
-    /// The names of the gateways, and the name in EHLO; `None` if this node does not deliver to other domains itself.
-    sender: Option<(Vec<DomainName>, String)>,
+    /// `None` if this node does not deliver to other domains itself.
+    sender: Option<Sender>,
+}
+
+/// The names under which other servers see our mail.
+struct Sender {
+    /// The names of the gateways.
+    names: Vec<DomainName>,
+    /// The name in EHLO.
+    helo: String,
 }
 
 impl WithGateway {
@@ -61,7 +69,7 @@ impl WithGateway {
             node,
             defence,
             client,
-            sender: is_direct.then(|| (gateway_names(config), delivery.client.helo_name.clone())),
+            sender: is_direct.then(|| Sender { names: gateway_names(config), helo: delivery.client.helo_name.clone() }),
         }
     }
 
@@ -83,7 +91,8 @@ impl WithGateway {
     }
 
     async fn domain_problem(&self, domain: &str) -> Option<String> {
-        let ((names, helo), dns) = (self.sender.as_ref()?, &self.defence.dns);
+        let Sender { names, helo } = self.sender.as_ref()?;
+        let dns = &self.defence.dns;
         let keys = self.client.read_nearby(queries::dkim_keys(DomainName::parse(domain).ok()?)).await.ok()?;
         let keys: Vec<_> = keys.iter().filter_map(published).collect();
         let mut addresses = domain_check::addresses_of(names, dns).await.unwrap_or_default();
@@ -91,7 +100,7 @@ impl WithGateway {
         addresses.retain(|address| {
             !matches!(address, IpAddr::V4(address) if address.is_private()) && !address.is_loopback()
         });
-        let findings = domain_check::findings(dns, (domain, &keys), (&addresses, helo)).await;
+        let findings = domain_check::findings(dns, domain, &keys, &addresses, helo).await;
         let failed: Vec<_> =
             findings.into_iter().filter(|(_, one)| matches!(one, Finding::Problem(_))).map(|(what, _)| what).collect();
         (!failed.is_empty()).then(|| {

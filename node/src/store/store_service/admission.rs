@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn watchers_are_the_nodes_with_open_watch_streams() {
         let admission = Admission::default();
-        let (watch, _request) = (admission.watch(&request("a")), admission.request(&request("b")));
+        let watch = admission.watch(&request("a"));
+        let _request = admission.request(&request("b"));
         assert_eq!(admission.watchers(), [("a".parse().expect("a name"), Level::FIRST)].into());
         let mut upgraded = request("a");
         upgraded.metadata_mut().insert("user-agent", "securanet-level/2".parse().expect("a value"));

@@ -390,7 +390,8 @@ mod tests {
         let listed = list(&[r#"() "/" a"#, r#"() "/" b"#]);
         let own = |special: SpecialUse| special.default_name().to_owned();
         let subscribed = |lsub: &[Listed]| {
-            let (listed, subscribed) = (listed.clone(), lsub.to_vec());
+            let listed = listed.clone();
+            let subscribed = lsub.to_vec();
             let planned = plan(&Hierarchy { listed, subscribed, ..Hierarchy::default() }, own, &mut Vec::new());
             planned.into_iter().map(|folder| folder.subscribed).collect::<Vec<_>>()
         };

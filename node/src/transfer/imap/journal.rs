@@ -22,10 +22,17 @@ pub(super) struct Copied {
     pub(super) flags: String,
 }
 
+/// UIDVALIDITY of a folder at the other server, and of its mailbox at this one.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct UidValidities {
+    there: u32,
+    here: u32,
+}
+
 #[derive(Default)]
 struct Folder {
-    /// Here and there; messages are valid for these only.
-    uid_validities: (u32, u32),
+    /// The messages are valid for these only.
+    uid_validities: UidValidities,
     messages: BTreeMap<u32, Copied>,
 }
 
@@ -66,7 +73,7 @@ impl Journal {
         let second = words.next()?.parse().ok()?;
         let rest = words.next().unwrap_or_default().to_owned();
         if kind == "F" {
-            self.enter(rest, (first, second));
+            self.enter(rest, UidValidities { there: first, here: second });
         } else {
             let folder = self.folders.get_mut(&self.current)?;
             folder.messages.insert(first, Copied { uid: second, flags: rest });
@@ -74,7 +81,7 @@ impl Journal {
         Some(())
     }
 
-    fn enter(&mut self, name: String, uid_validities: (u32, u32)) {
+    fn enter(&mut self, name: String, uid_validities: UidValidities) {
         let folder = self.folders.entry(name.clone()).or_default();
         if folder.uid_validities != uid_validities {
             *folder = Folder { uid_validities, messages: BTreeMap::new() };
@@ -86,7 +93,7 @@ impl Journal {
     pub(super) fn begin(&mut self, raw: &[u8], there: u32, here: u32) -> std::io::Result<()> {
         let name: String = raw.iter().map(|byte| format!("{byte:02x}")).collect();
         self.file.write_all(format!("F {there} {here} {name}\n").as_bytes())?;
-        self.enter(name, (there, here));
+        self.enter(name, UidValidities { there, here });
         Ok(())
     }
 
@@ -104,7 +111,7 @@ impl Journal {
 
     /// UIDs here of all copied messages in the mailbox with this UIDVALIDITY.
     pub(super) fn copied_to(&self, here: u32) -> HashSet<u32> {
-        let folders = self.folders.values().filter(|folder| folder.uid_validities.1 == here);
+        let folders = self.folders.values().filter(|folder| folder.uid_validities.here == here);
         folders.flat_map(|folder| folder.messages.values().map(|copied| copied.uid)).collect()
     }
 }

@@ -43,7 +43,8 @@ mod tests {
     #[test]
     fn certificate_is_read_in_each_encoding_and_without_its_key() {
         let made = rcgen::generate_simple_self_signed(["ca.example".to_owned()]).unwrap();
-        let (expected, text) = (as_pem(made.cert.der()), format!("\u{feff}{}", made.cert.pem().replace('\n', "\r\n")));
+        let expected = as_pem(made.cert.der());
+        let text = format!("\u{feff}{}", made.cert.pem().replace('\n', "\r\n"));
         assert_eq!(CertificateDer::from_pem_slice(expected.as_bytes()).unwrap(), *made.cert.der());
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let with_key = made.signing_key.serialize_pem() + &made.cert.pem();

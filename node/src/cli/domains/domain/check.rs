@@ -26,7 +26,7 @@ pub(crate) async fn run(api: &AdminApi, config: &Config, name: &str, given: Vec<
         is_active: key["state"] == "active",
     });
     let findings =
-        findings(&dns, (&domain, &keys.collect::<Vec<_>>()), (&addresses, &config.delivery.client.helo_name)).await;
+        findings(&dns, &domain, &keys.collect::<Vec<_>>(), &addresses, &config.delivery.client.helo_name).await;
     for (subject, finding) in &findings {
         match finding {
             Finding::Met => println!("ok           {subject}"),

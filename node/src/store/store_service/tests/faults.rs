@@ -34,7 +34,10 @@ async fn breaking_connections_lose_and_duplicate_no_requests() {
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let done = Arc::new(std::sync::atomic::AtomicU32::new(0));
     let appending = (0..20).map(|_| {
-        let (store, ingested, stop, done) = (store.clone(), ingested.clone(), stop.clone(), done.clone());
+        let store = store.clone();
+        let ingested = ingested.clone();
+        let stop = stop.clone();
+        let done = done.clone();
         tokio::spawn(async move {
             let mut uids = Vec::new();
             while !stop.load(std::sync::atomic::Ordering::Relaxed) {
@@ -74,7 +77,8 @@ async fn request_on_silent_connection_is_repeated_on_a_new_one() {
     let ann = owner(&store, "a.example").await;
     let ingested = put(&store, b"Subject: x\r\n\r\ntext\r\n").await.expect("stored");
     proxy.silence(true);
-    let (asking, append) = (store.clone(), append(&ann, ingested));
+    let asking = store.clone();
+    let append = append(&ann, ingested);
     let asked = tokio::spawn(async move { asking.execute(append).await });
     let start = Instant::now();
     eventually("the silence is noticed", || !gateway.store.unreachable().is_empty()).await;
@@ -106,7 +110,8 @@ async fn requests_and_watches_continue_after_store_restart() {
     appended(test_store.store().execute(append(&ann, ingested)).await);
     let client = StoreClient::new(store.clone());
     let asked = tokio::spawn(async move { client.query_directory(DirectoryQuery::Cluster).await });
-    let (putting, text) = (store.clone(), b"Subject: y\r\n\r\ntext\r\n");
+    let putting = store.clone();
+    let text = b"Subject: y\r\n\r\ntext\r\n";
     let putting = tokio::spawn(async move { put(&putting, text).await });
     sleep(Duration::from_millis(700)).await;
     assert!(!asked.is_finished() && !putting.is_finished(), "no store can respond yet");

@@ -42,7 +42,8 @@ async fn stalled_client_delays_no_other_client() {
         assert!(held.iter().all(Result::is_ok), "{name}");
         let mut waiting = JoinSet::new();
         for _ in 0..98 {
-            let (store, stalled) = (store.clone(), stalled.clone());
+            let store = store.clone();
+            let stalled = stalled.clone();
             waiting.spawn(async move { begin(&store, &stalled, 7 * MIB).await.is_ok() });
         }
         tokio::task::yield_now().await;

@@ -19,7 +19,8 @@ use crate::cluster::node_list::NodeList;
 async fn serve_with_known_store(test_store: &TestStore, other: &str) -> (tempfile::TempDir, Served) {
     let folder = tempfile::tempdir().expect("folder");
     let node_list = Arc::new(NodeList::load(folder.path(), BTreeMap::new()).expect("empty"));
-    let (name, site) = (other.parse().expect("a name"), "north".parse().expect("a name"));
+    let name = other.parse().expect("a name");
+    let site = "north".parse().expect("a name");
     let facts = NodeFacts { name, site, store: true, gateway: true, address: Some("127.0.0.1:1".to_owned()) };
     let node = Node { facts, state: NodeState::Active, replica: Some(ReplicaId::new(2)), joined: UnixMillis::new(0) };
     node_list.update(&[node]).expect("stored");

@@ -56,7 +56,8 @@ async fn all<T>(answers: Result<Response<Streaming<T>>, Status>) -> (Vec<T>, Opt
 }
 
 fn begin() -> PutFrame {
-    let (tenant, trace) = (TenantId::new(1), Vec::new());
+    let tenant = TenantId::new(1);
+    let trace = Vec::new();
     content::put_to_wire(PutStep::Begin { tenant, trace, size_hint_bytes: None, origin: None })
 }
 
@@ -179,7 +180,8 @@ async fn watch_stream_sends_state_first_and_only_subscribed_topics() {
     let mut events = client.watch(wanted).await.expect("watching").into_inner();
     let first = next(&mut events).await;
     assert!(matches!(first, Event::Status(Ok(()), Some(_))), "{first:?}");
-    let (first, second) = (Topic::Account(ann.place.account.id), Topic::Account(bob.place.account.id));
+    let first = Topic::Account(ann.place.account.id);
+    let second = Topic::Account(bob.place.account.id);
     for wish in [
         SubscriptionChange::Subscribe(first),
         SubscriptionChange::Subscribe(second),

@@ -160,8 +160,9 @@ fn not_leader(leader: Option<&str>) -> Reaction {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_hint_is_followed_and_remembered() {
-    let (a, b, c) =
-        (Scripted::new([not_leader(Some("c"))]), Scripted::new([Reaction::Hang]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([not_leader(Some("c"))]);
+    let b = Scripted::new([Reaction::Hang]);
+    let c = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b, &c]).await;
     let start = Instant::now();
     cluster.ask().await.expect("c answers");
@@ -172,7 +173,8 @@ async fn leader_hint_is_followed_and_remembered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_at_its_memory_limit_does_not_move_others_to_remote_stores() {
-    let (a, b) = (Scripted::new([Reaction::Reply, Reaction::Hang, Reaction::Reply]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Reply, Reaction::Hang, Reaction::Reply]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     let put = async |client: &str| {
         let client = Origin::named(client);
@@ -187,8 +189,9 @@ async fn client_at_its_memory_limit_does_not_move_others_to_remote_stores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn message_goes_to_store_of_own_site_unless_it_is_busy() {
     let busy = Reaction::Fail(StoreError::Busy);
-    let (a, b, c) =
-        (Scripted::new([Reaction::Reply]), Scripted::new([Reaction::Reply, busy]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Reply]);
+    let b = Scripted::new([Reaction::Reply, busy]);
+    let c = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b, &c]).await;
     cluster.gateway.store.set_near(["b".to_owned()]);
     cluster.put().await.expect("b has room");
@@ -213,7 +216,8 @@ async fn message_transfer_respects_flow_control() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_is_also_sent_to_another_store_when_the_first_hangs() {
-    let (a, b) = (Scripted::new([Reaction::Hang]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Hang]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     let start = Instant::now();
     cluster.ask().await.expect("b answers");
@@ -233,7 +237,8 @@ async fn temporary_error_is_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contradicting_leader_hints_end_at_the_deadline() {
-    let (a, b) = (Scripted::new([not_leader(Some("b"))]), Scripted::new([not_leader(Some("a"))]));
+    let a = Scripted::new([not_leader(Some("b"))]);
+    let b = Scripted::new([not_leader(Some("a"))]);
     let cluster = Cluster::of(&[&a, &b]).await;
     let deadline = clock::now().plus_millis(2_000);
     let request = Execute {
@@ -256,7 +261,8 @@ async fn contradicting_leader_hints_end_at_the_deadline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn group_missing_on_one_store_is_queried_on_others() {
     let none = || Reaction::Fail(StoreError::NoGroup(GroupId::new(1)));
-    let (a, b) = (Scripted::new([none()]), Scripted::new([Reaction::Reply, none()]));
+    let a = Scripted::new([none()]);
+    let b = Scripted::new([Reaction::Reply, none()]);
     let cluster = Cluster::of(&[&a, &b]).await;
     cluster.ask().await.expect("b has it");
     assert_eq!(cluster.ask().await, Err(StoreError::NoGroup(GroupId::new(1))), "now neither store has it");
@@ -265,7 +271,8 @@ async fn group_missing_on_one_store_is_queried_on_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn final_error_is_not_retried_on_another_store() {
     let damaged = StoreError::Damaged("a row".to_owned());
-    let (a, b) = (Scripted::new([Reaction::Fail(damaged.clone())]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Fail(damaged.clone())]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     assert_eq!(cluster.ask().await, Err(damaged));
     assert_eq!((a.asked(), b.asked()), (1, 0));
@@ -273,7 +280,8 @@ async fn final_error_is_not_retried_on_another_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_store_is_tried_last_for_new_messages() {
-    let (a, b) = (Scripted::new([Reaction::Fail(StoreError::Busy)]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Fail(StoreError::Busy)]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     for _ in 0..3 {
         cluster.put().await.expect("b has room");
@@ -283,7 +291,8 @@ async fn busy_store_is_tried_last_for_new_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_is_also_offered_to_another_store_when_the_first_hangs() {
-    let (a, b) = (Scripted::new([Reaction::Hang]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Hang]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     let start = Instant::now();
     for _ in 0..3 {
@@ -295,7 +304,8 @@ async fn message_is_also_offered_to_another_store_when_the_first_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_is_returned_when_all_stores_are_busy() {
-    let (a, b) = (Scripted::new([Reaction::Fail(StoreError::Busy)]), Scripted::new([Reaction::Fail(StoreError::Busy)]));
+    let a = Scripted::new([Reaction::Fail(StoreError::Busy)]);
+    let b = Scripted::new([Reaction::Fail(StoreError::Busy)]);
     let cluster = Cluster::of(&[&a, &b]).await;
     assert_eq!(cluster.put().await.err(), Some(StoreError::Busy));
     assert_eq!((a.asked(), b.asked()), (1, 1));
@@ -303,7 +313,8 @@ async fn busy_is_returned_when_all_stores_are_busy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_that_lost_a_message_is_not_tried_first() {
-    let (a, b) = (Scripted::new([Reaction::Reply]), Scripted::new([Reaction::Reply]));
+    let a = Scripted::new([Reaction::Reply]);
+    let b = Scripted::new([Reaction::Reply]);
     let cluster = Cluster::of(&[&a, &b]).await;
     let lost = cluster.put().await.expect("a begins").finish().await;
     assert!(matches!(lost, Err(StoreError::Unavailable(_))), "{lost:?}");

@@ -106,7 +106,8 @@ impl TestStore {
 /// A node certificate, signed by the CA in this folder, which is created if missing.
 pub(super) fn credentials(folder: &Path, node: &str) -> Arc<Credentials> {
     let identity = Identity { node: node.parse().expect("a name"), cluster: ClusterId::new([1; 16]), replica: None };
-    let (certificate, key) = (folder.join("authority.pem"), folder.join("authority.key"));
+    let certificate = folder.join("authority.pem");
+    let key = folder.join("authority.key");
     if !certificate.exists() {
         let made = authority::make(identity.cluster).expect("authority");
         fs::write(&key, made.key.pkcs8()).expect("written");
@@ -209,10 +210,12 @@ impl Proxy {
         let address = listener.local_addr().expect("an address");
         let (cut, _) = broadcast::channel(1);
         let silent = Arc::new(AtomicBool::new(false));
-        let (cutting, silence) = (cut.clone(), silent.clone());
+        let cutting = cut.clone();
+        let silence = silent.clone();
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                let (mut over, silence) = (cutting.subscribe(), silence.clone());
+                let mut over = cutting.subscribe();
+                let silence = silence.clone();
                 tokio::spawn(async move {
                     tokio::select! {
                         _ = over.recv() => {}
@@ -243,7 +246,8 @@ impl Drop for Proxy {
 
 async fn forward(client: TcpStream, target: SocketAddr, silent: Arc<AtomicBool>) {
     let Ok(server) = TcpStream::connect(target).await else { return };
-    let ((client_in, client_out), (server_in, server_out)) = (client.into_split(), server.into_split());
+    let (client_in, client_out) = client.into_split();
+    let (server_in, server_out) = server.into_split();
     tokio::select! {
         () = copy(client_in, server_out, &silent) => {}
         () = copy(server_in, client_out, &silent) => {}

@@ -9,6 +9,7 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use securanet_gateway::mail::visible::visible;
 use serde_json::Value;
 
@@ -115,15 +116,22 @@ fn refusal_text(status: StatusCode, body: &[u8]) -> String {
     }
 }
 
+/// All but the unreserved characters (RFC 3986 2.3) and `@`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
+
 /// Percent-encodes a path segment or a query value of a URL.
 pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unreserved_characters_and_at_stay_unescaped() {
+        let unchanged: String = (char::MIN..='\u{ff}').filter(|one| escape(&one.to_string()).len() == 1).collect();
+        assert_eq!(unchanged, "-.0123456789@ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz~");
+        assert_eq!(escape("a+b/ä %\n@example.org"), "a%2Bb%2F%C3%A4%20%25%0A@example.org");
     }
-    escaped
 }

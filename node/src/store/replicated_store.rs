@@ -1,7 +1,8 @@
 //! The [`Store`] interface over the Raft groups and the blob store of this process.
 //!
 //! It is also the boundary of encryption: header fields for a recipient are encrypted here before they are replicated, and
-//! message summaries are decrypted here. The groups only see encrypted content.
+//! message summaries are decrypted here. Other data reaches the groups in clear text, also some that comes from messages:
+//! subjects and senders of quarantined messages, header fields of outbound messages, and cards of contacts.
 
 use std::{ops::Range, sync::Arc};
 

@@ -54,9 +54,13 @@ pub(crate) struct Member {
 
 /// Refuses to run as root if the directory belongs to another user, who could not open files that root writes.
 pub(crate) fn check_user(data: &Path) -> anyhow::Result<()> {
+    check_owner(data, rustix::process::geteuid().is_root())
+}
+
+fn check_owner(data: &Path, is_root: bool) -> anyhow::Result<()> {
     // systemd creates a missing directory for the service's user.
     let owner = fs::metadata(data).map_or(0, |found| found.uid());
-    if owner != 0 && rustix::process::geteuid().is_root() {
+    if owner != 0 && is_root {
         bail!(
             "{}: it belongs to user {owner}, who could not open files written by root; nothing was changed. Run this as that \
              user: `sudo -u '#{owner}' securanet ...`",
@@ -270,11 +274,15 @@ mod tests {
     fn root_writes_nothing_into_another_users_directory() {
         let folder = tempfile::tempdir().expect("folder");
         assert!(check_user(folder.path()).is_ok() && check_user(&folder.path().join("new")).is_ok());
-        // Only root can change the owner of a directory.
+        // The folder of any other user than root is foreign to root already.
         if rustix::process::geteuid().is_root() {
             std::os::unix::fs::chown(folder.path(), Some(65_534), None).expect("given away");
-            assert!(check_user(folder.path()).expect_err("refused").to_string().contains("sudo -u '#65534'"));
         }
+        let owner = fs::metadata(folder.path()).expect("folder").uid();
+        let refused = check_owner(folder.path(), true).expect_err("refused").to_string();
+        assert!(refused.contains(&format!("sudo -u '#{owner}'")), "{refused}");
+        assert!(check_owner(folder.path(), false).is_ok() && check_owner(&folder.path().join("new"), true).is_ok());
+        assert_eq!(check_user(folder.path()).is_err(), rustix::process::geteuid().is_root());
     }
 
     #[test]

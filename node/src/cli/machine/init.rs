@@ -180,11 +180,11 @@ mod tests {
         let config = Config::load(&directory.join("node.toml")).expect("a node file");
         crate::run::check(&config).expect("the node can run at once");
         // Only root may give a file to a group that it is not in.
-        if rustix::process::geteuid().is_root() {
-            let file = folder.path().join("given.toml");
-            write(&file, "", group_id(groups)).expect("written");
-            assert_eq!(fs::metadata(&file).expect("there").gid(), 998);
-        }
+        let own = rustix::process::getgroups().expect("groups").pop().unwrap_or_else(rustix::process::getegid);
+        let group = if rustix::process::geteuid().is_root() { 998 } else { own.as_raw() };
+        let file = folder.path().join("given.toml");
+        write(&file, "", Some(group)).expect("written");
+        assert_eq!(fs::metadata(&file).expect("there").gid(), group);
     }
 
     #[test]

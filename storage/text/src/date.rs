@@ -3,10 +3,30 @@
 //! The parts are recognised by their form instead of their position: `Sun, 13 Feb 2022 00:04:00 -0500`,
 //! `13 Feb 22 00:04 EST`, `Sun Feb 13 00:04:00 2022` and `2022-02-13T00:04:00Z` are the same kind of date. A date of
 //! which only numbers are known, like `02/13/22`, is none, unless it begins with the year.
+//!
+//! [`DateTime::parse`] finds a day in whatever a Date field holds. [`strict_unix_millis`] is for text that may be no date
+//! at all. They differ in how they find the parts, and share the names and the calendar.
 
-/// Abbreviated names of the months.
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-/// RFC 5322 4.3, in hours. All other names, also the military ones, are read as UTC.
+mod strict;
+
+pub use self::strict::strict_unix_millis;
+
+/// Names of the months; three letters tell them apart.
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+/// RFC 5322 4.3, in hours. [`DateTime::parse`] reads all other names, also the military ones, as UTC.
 const ZONES: [(&str, i16); 8] =
     [("est", -5), ("edt", -4), ("cst", -6), ("cdt", -5), ("mst", -7), ("mdt", -6), ("pst", -8), ("pdt", -7)];
 /// Bytes of a field that are read.
@@ -167,8 +187,7 @@ impl<'a> Parts<'a> {
             }
         }
         if self.month.is_none() {
-            let found = MONTHS.iter().zip(1..).find(|(name, _)| word.starts_with(name.as_bytes()));
-            self.month = found.map(|(_, number)| number);
+            self.month = month_at_start(&word).map(|(number, _)| number);
         }
     }
 
@@ -179,7 +198,7 @@ impl<'a> Parts<'a> {
         *tokens = ahead;
         let minutes = match number.len() {
             1 | 2 => value(number) * 60 + tokens.number_after(b":").map_or(0, value),
-            _ => value(number) / 100 * 60 + value(number) % 100,
+            _ => minutes_of_offset(value(number)),
         };
         let minutes = i16::try_from(minutes).ok().filter(|minutes| *minutes < 24 * 60).unwrap_or(0);
         self.zone_minutes = if sign == b'-' { -minutes } else { minutes };
@@ -192,25 +211,43 @@ impl<'a> Parts<'a> {
             (None, [year, month, day]) if year.len() == 4 => (year, u8::try_from(value(month)).ok()?, day),
             _ => return None,
         };
-        let year = full_year(year)?;
+        let year = full_year(year.len(), value(year)).filter(|year| (1..=9999).contains(year))?;
         let day = u8::try_from(value(day)).ok()?;
-        let is_valid = (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
         let second_of_day = self.second_of_day.unwrap_or(0);
-        is_valid.then_some(DateTime { year, month, day, second_of_day, zone_minutes: self.zone_minutes })
+        is_day(year, month, day).then_some(DateTime {
+            year,
+            month,
+            day,
+            second_of_day,
+            zone_minutes: self.zone_minutes,
+        })
     }
 }
 
+/// Number and name of the month with whose first three letters a word in lower case begins.
+fn month_at_start(word: &[u8]) -> Option<(u8, &'static str)> {
+    (1..).zip(MONTHS).find(|(_, name)| word.starts_with(&name.as_bytes()[..3]))
+}
+
+/// The minutes of an offset that is written as `HHMM`.
+const fn minutes_of_offset(number: u32) -> u32 {
+    number / 100 * 60 + number % 100
+}
+
 /// RFC 5322 4.3: two digits are a year from 1950 to 2049, three digits count from 1900.
-fn full_year(digits: Digits<'_>) -> Option<i16> {
-    let year = value(digits);
-    let year = match (digits.len(), year) {
+fn full_year(digits: usize, year: u32) -> Option<i16> {
+    let year = match (digits, year) {
         (1 | 2, 0..50) => year + 2000,
         (1..=3, _) => year + 1900,
         // Programs that wrote `19` before the years since 1900.
         (5, 19_100..19_200) => year - 17_100,
         _ => year,
     };
-    i16::try_from(year).ok().filter(|year| (1..=9999).contains(year))
+    i16::try_from(year).ok()
+}
+
+fn is_day(year: i16, month: u8, day: u8) -> bool {
+    (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day)
 }
 
 const fn days_in_month(year: i16, month: u8) -> u8 {

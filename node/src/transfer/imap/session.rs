@@ -1,5 +1,7 @@
 //! A session after login: what an import requests from an IMAP server.
 
+use securanet_text::date;
+
 use super::{
     connection::{
         Connection, Failure,
@@ -10,7 +12,6 @@ use super::{
     login::{Login, LoginError},
     value::{Value, condition, fetch},
 };
-use crate::transfer::mbox::date;
 
 /// A selected folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -178,7 +179,9 @@ impl Session {
                 match name.as_str() {
                     "UID" => fetched.uid = value.number().unwrap_or_default(),
                     "FLAGS" => fetched.flags = flags(value),
-                    "INTERNALDATE" => fetched.received_unix_millis = value.text().and_then(|text| date::parse(&text)),
+                    "INTERNALDATE" => {
+                        fetched.received_unix_millis = value.text().and_then(|text| date::strict_unix_millis(&text))
+                    }
                     "BODY[]" | "RFC822" => content = value.bytes().map(<[u8]>::to_vec),
                     _ => {}
                 }

@@ -5,7 +5,6 @@
 //!
 //! One message is in memory at a time.
 
-pub(crate) mod date;
 mod separator;
 pub(crate) mod status;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A paragraph may begin with `From ` too. Programs that write mbox files should quote such a line, but not all do. So a
 //! separator needs a date, or one of the forms without a date that mail programs write, before a header field.
 
-use super::date;
+use securanet_text::date;
 
 /// Result of the examination of a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +22,7 @@ pub(super) fn examine(line: &[u8]) -> Line {
     let text = String::from_utf8_lossy(rest);
     let text = text.trim();
     let (sender, after) = split_sender(text);
-    if let Some(at) = date::parse(after).or_else(|| date::parse(text)) {
+    if let Some(at) = date::strict_unix_millis(after).or_else(|| date::strict_unix_millis(text)) {
         return Line::Dated(at);
     }
     // Thunderbird writes no sender and, in new versions, no date. Eudora's sender is ???@???.

@@ -2,7 +2,8 @@
 //!
 //! The fields stay in the message, so that its content is the same in each import.
 
-use super::date;
+use securanet_text::date;
+
 use crate::transfer::flags::keyword;
 
 /// What the header says about a message.
@@ -80,8 +81,8 @@ pub(crate) fn read(header: &[u8]) -> Status {
             "x-gmail-labels" => status.gmail(&decode_words(value)),
             "content-length" => status.body_bytes = value.parse().ok(),
             // The first one was added last.
-            "received" => received = received.or_else(|| date::parse(value.rsplit_once(';')?.1)),
-            "date" => dated = dated.or_else(|| date::parse(value)),
+            "received" => received = received.or_else(|| date::strict_unix_millis(value.rsplit_once(';')?.1)),
+            "date" => dated = dated.or_else(|| date::strict_unix_millis(value)),
             _ => {}
         }
     }

@@ -1,51 +1,45 @@
-//! Dates of mbox separators and of the header fields Received and Date, in all forms that mail programs write.
+//! Dates in text that may be none: mbox separators, and the times of receipt of imported messages.
 //!
 //! The words may come in any order: `Tue Jan  2 03:04:05 2024`, `Tue Jan 2 03:04 MET DST 2024`,
 //! `Mon, 2 Jan 24 3:04:05 PM +0100 (CET)`, `2024-01-02T03:04:05Z`. A date without a zone is taken as UTC.
 
-use jiff::civil::DateTime;
+use super::{DateTime, ZONES, full_year, is_day, minutes_of_offset, month_at_start};
 
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
-/// Zones by name and their offset in hours. RFC 5322 4.3 defines the American ones; unknown names count as UTC.
-const ZONES: [(&str, i32); 19] = [
-    ("EST", -5),
-    ("EDT", -4),
-    ("CST", -6),
-    ("CDT", -5),
-    ("MST", -7),
-    ("MDT", -6),
-    ("PST", -8),
-    ("PDT", -7),
-    ("BST", 1),
-    ("CET", 1),
-    ("MET", 1),
-    ("CEST", 2),
-    ("MEST", 2),
-    ("MESZ", 2),
-    ("EET", 2),
-    ("EEST", 3),
-    ("MSK", 3),
-    ("JST", 9),
-    ("AEST", 10),
+/// Zones that RFC 5322 does not define, in hours. Unknown names count as UTC.
+const MORE_ZONES: [(&str, i16); 11] = [
+    ("bst", 1),
+    ("cet", 1),
+    ("met", 1),
+    ("cest", 2),
+    ("mest", 2),
+    ("mesz", 2),
+    ("eet", 2),
+    ("eest", 3),
+    ("msk", 3),
+    ("jst", 9),
+    ("aest", 10),
 ];
+/// 9999-12-30T22:00:00Z, the last time that has a year of four digits in every zone.
+const UNIX_SECONDS_MAX: i64 = 253_402_207_200;
 
 /// The parts of a date that were found.
 #[derive(Default)]
 struct Parts {
     year: Option<i16>,
-    month: Option<i8>,
-    day: Option<i8>,
+    month: Option<u8>,
+    day: Option<u8>,
     time: Option<(i8, i8, i8)>,
     /// 12 for PM, 0 for AM.
     half: Option<i8>,
-    offset_minutes: Option<i32>,
+    offset_minutes: Option<i16>,
     summer: bool,
 }
 
 /// Parses a date in milliseconds since 1970; earlier ones are 0. None unless the text has day, month, year and time, and
 /// nothing else before them.
-pub(crate) fn parse(text: &str) -> Option<u64> {
+#[must_use]
+pub fn strict_unix_millis(text: &str) -> Option<u64> {
     let mut parts = Parts::default();
     for word in text.split([' ', '\t', ',']).filter(|word| !word.is_empty()) {
         if word.starts_with('(') || !parts.take(word)? {
@@ -60,17 +54,22 @@ impl Parts {
     /// Takes a word. False if it is the first one after a complete date, none if it belongs to no date.
     fn take(&mut self, word: &str) -> Option<bool> {
         let lower = word.to_ascii_lowercase();
-        let named = |names: &[&str]| names.iter().position(|name| lower.starts_with(name));
+
         let complete = self.year.is_some() && self.month.is_some() && self.day.is_some() && self.time.is_some();
         if word.bytes().all(|byte| byte.is_ascii_digit()) {
             return self.number(word).or_else(|| complete.then_some(false));
         }
         if self.month.is_none() && word.len() <= 9 && word.is_ascii() {
-            if let Some(month) = named(&MONTHS).filter(|month| is_name(&lower, *month)) {
-                self.month = i8::try_from(month + 1).ok();
+            // Not another word that begins like the name of a month.
+            if let Some((month, name)) = month_at_start(lower.as_bytes())
+                && name.starts_with(lower.trim_end_matches('.'))
+            {
+                self.month = Some(month);
                 return Some(true);
             }
-            if named(&WEEKDAYS).is_some() && lower.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'.') {
+            if WEEKDAYS.iter().any(|name| lower.starts_with(name))
+                && lower.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'.')
+            {
                 return Some(true);
             }
         }
@@ -88,17 +87,11 @@ impl Parts {
     }
 
     fn number(&mut self, word: &str) -> Option<bool> {
-        let number: i16 = word.parse().ok()?;
+        let number: u32 = word.parse().ok()?;
         if self.day.is_none() && word.len() <= 2 {
-            self.day = Some(i8::try_from(number).ok()?.max(1));
-        } else if self.year.is_none() {
-            // RFC 5322 4.3: years of two and three digits.
-            self.year = Some(match (word.len(), number) {
-                (4, _) => number,
-                (2, 0..50) => 2000 + number,
-                (2 | 3, _) => 1900 + number,
-                _ => return None,
-            });
+            self.day = Some(u8::try_from(number).ok()?.max(1));
+        } else if self.year.is_none() && (2..=4).contains(&word.len()) {
+            self.year = Some(full_year(word.len(), number)?);
         } else {
             return None;
         }
@@ -110,9 +103,9 @@ impl Parts {
         let parts: Vec<&str> = word.split(['-', '/']).collect();
         let [first, month, last] = parts[..] else { return None };
         let (year, day) = if first.len() == 4 { (first, last) } else { (last, first) };
-        let named = MONTHS.iter().position(|name| month.eq_ignore_ascii_case(name));
+        let named = month_at_start(month.to_ascii_lowercase().as_bytes()).filter(|_| month.len() == 3);
         self.month = Some(match named {
-            Some(month) => i8::try_from(month + 1).ok()?,
+            Some((month, _)) => month,
             None if first.len() == 4 => month.parse().ok()?,
             None => return None,
         });
@@ -143,7 +136,7 @@ impl Parts {
         } else if lower == "dst" {
             self.summer = true;
         } else if word.len() <= 5 && word.bytes().all(|byte| byte.is_ascii_uppercase()) {
-            let known = ZONES.iter().find(|(name, _)| *name == word);
+            let known = ZONES.iter().chain(&MORE_ZONES).find(|(name, _)| *name == lower);
             self.offset_minutes.get_or_insert(known.map_or(0, |(_, hours)| hours * 60));
         } else {
             return false;
@@ -156,38 +149,25 @@ impl Parts {
         if let Some(half) = self.half {
             hour = hour % 12 + half;
         }
-        let civil = DateTime::new(self.year?, self.month?, self.day?, hour, minute, second, 0).ok()?;
-        let utc = civil.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp().as_millisecond();
-        let offset = self.offset_minutes.unwrap_or_default() + if self.summer { 60 } else { 0 };
-        Some(u64::try_from(utc - i64::from(offset) * 60_000).unwrap_or_default())
+        if hour > 23 || minute > 59 {
+            return None;
+        }
+        let second_of_day = u32::try_from(i32::from(hour) * 3600 + i32::from(minute) * 60 + i32::from(second)).ok()?;
+        let local = DateTime { year: self.year?, month: self.month?, day: self.day?, second_of_day, zone_minutes: 0 };
+        if !is_day(local.year, local.month, local.day) || local.unix_seconds() > UNIX_SECONDS_MAX {
+            return None;
+        }
+        let zone_minutes = self.offset_minutes.unwrap_or_default() + if self.summer { 60 } else { 0 };
+        Some(u64::try_from(DateTime { zone_minutes, ..local }.unix_seconds() * 1000).unwrap_or_default())
     }
 }
 
-/// Whether a word is a month's name or its beginning, and not another word that begins like it.
-fn is_name(lower: &str, month: usize) -> bool {
-    const FULL: [&str; 12] = [
-        "january",
-        "february",
-        "march",
-        "april",
-        "may",
-        "june",
-        "july",
-        "august",
-        "september",
-        "october",
-        "november",
-        "december",
-    ];
-    FULL[month].starts_with(lower.trim_end_matches('.'))
-}
-
 /// `+0100` or `-03:30` in minutes.
-fn offset(word: &str) -> Option<i32> {
+fn offset(word: &str) -> Option<i16> {
     let sign = if word.starts_with('-') { -1 } else { 1 };
     let digits = word.strip_prefix(['+', '-'])?.replace(':', "");
-    let number: i32 = digits.parse().ok().filter(|_| digits.len() == 4 && !digits.starts_with(['+', '-']))?;
-    Some(sign * (number / 100 * 60 + number % 100))
+    let number: u32 = digits.parse().ok().filter(|_| digits.len() == 4 && !digits.starts_with(['+', '-']))?;
+    Some(sign * i16::try_from(minutes_of_offset(number)).ok()?)
 }
 
 #[cfg(test)]
@@ -214,11 +194,11 @@ mod tests {
             "2024-01-02T03:04:05Z",
             "02-Jan-2024 03:04:05 +0000",
         ] {
-            assert_eq!(parse(text), Some(EXPECTED), "{text}");
+            assert_eq!(strict_unix_millis(text), Some(EXPECTED), "{text}");
         }
-        assert_eq!(parse("Tue Jan 2 03:04 2024"), Some(EXPECTED - 5000));
-        assert_eq!(parse("Tue Jan 2 3:04:05 PM 2024"), Some(EXPECTED + 12 * 3_600_000));
-        assert_eq!(parse("Thu Jan  1 00:00:00 1942"), Some(0), "before 1970");
+        assert_eq!(strict_unix_millis("Tue Jan 2 03:04 2024"), Some(EXPECTED - 5000));
+        assert_eq!(strict_unix_millis("Tue Jan 2 3:04:05 PM 2024"), Some(EXPECTED + 12 * 3_600_000));
+        assert_eq!(strict_unix_millis("Thu Jan  1 00:00:00 1942"), Some(0), "before 1970");
     }
 
     #[test]
@@ -233,8 +213,12 @@ mod tests {
             "the office Tue Jan 2 03:04:05 2024",
             "10:30 we meet on Jan 2 2024",
             "ü:ä 1 Jan 2024",
+            "Jan 2 24:00 2024",
+            "Jan 2 03:60 2024",
+            "Feb 29 03:04 2023",
+            "Dec 31 00:00 9999",
         ] {
-            assert_eq!(parse(text), None, "{text}");
+            assert_eq!(strict_unix_millis(text), None, "{text}");
         }
     }
 }

@@ -337,7 +337,8 @@ mod tests {
 
     /// Result of the check of a peer with this name and replica id.
     fn admits(node_list: &Arc<NodeList>, name: &str, replica: Option<u64>) -> Result<(), String> {
-        let (node, cluster) = (name.parse().expect("a name"), ClusterId::new([1; 16]));
+        let node = name.parse().expect("a name");
+        let cluster = ClusterId::new([1; 16]);
         (node_list.admits())(&Identity { node, cluster, replica: replica.map(ReplicaId::new) })
     }
 
@@ -390,7 +391,8 @@ mod tests {
         let node_list = Arc::new(NodeList::load(folder.path(), BTreeMap::new()).expect("empty"));
         node_list.update(&[node("a", NodeState::Active), node("g", NodeState::Active)]).expect("stored");
         let serves = |name: &str, replica| {
-            let (node, cluster) = (name.parse().expect("a name"), ClusterId::new([1; 16]));
+            let node = name.parse().expect("a name");
+            let cluster = ClusterId::new([1; 16]);
             (node_list.admits_stores())(&Identity { node, cluster, replica: Some(ReplicaId::new(replica)) })
         };
         assert_eq!((serves("a", 2), serves("new", 7)), (Ok(()), Ok(())));

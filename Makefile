@@ -18,15 +18,15 @@ export ROCKSDB_STATIC := 1
 DEMO_DIR ?= $(HOME)/.local/share/securanet-demo
 
 BUILD_PACKAGES := gcc g++ make python3 libclang1-14 libclang-common-14-dev
+LINT_PACKAGES := shellcheck mypy python3-venv
 TEST_PACKAGES := curl swaks libnet-ssleay-perl isync fetchmail mutt strace libpython3.11-testsuite openssl procps \
 	util-linux bsdutils iproute2 libfaketime
+# dpkg-shlibdeps and strip.
+PACKAGE_PACKAGES := dpkg-dev binutils
+# The tree in which the package is installed, the engine that runs the image, and the tools of tests/rivals/kubernetes.
+SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv
 
-# Everything but examples, which clippy checks and nothing runs.
-TESTED := --lib --bins --tests
-# Three for each core: see the profile `all` in .config/nextest.toml.
-SLOTS = $$((3 * $$(nproc)))
-
-.PHONY: help demo sites release test bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint docs build rocksdb build-deps test-deps
+.PHONY: help demo sites release test test-system bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint lint-scripts docs build rocksdb build-deps test-deps system-test-deps
 
 help: ## Say what there is
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -53,17 +53,25 @@ sites: build ## Start a cluster in three sites on loopback, with links that can 
 	@cargo run --locked --quiet -p securanet-tests --bin sites
 
 # Without line numbers, backtraces only hide the message of a failure.
-test: export RUST_BACKTRACE := 0
-test: build-deps test-deps format-check rocksdb lint docs ## Install what the tests need and run them all, cheapest first
-	@.ci/step "Build the server and its tests" cargo build --locked --workspace $(TESTED)
+test test-system: export RUST_BACKTRACE := 0
+test: test-deps format-check lint-scripts rocksdb lint ## Run the linters and the tests that need no root, cheapest first
+	@.ci/step "Build the server and its tests" .ci/tests build ordinary
+	@.ci/step "Run the tests" .ci/tests run ordinary $(NEXTEST_ARGS)
+
+test-system: system-test-deps rocksdb docs ## Run rustdoc and the tests that need root or the git history
+	@.ci/step "Build the server and its system tests" .ci/tests build system
 	@.ci/step "Build the previous release, for upgrade tests" .ci/release
-	@.ci/step "Run the tests" cargo nextest run --locked --workspace $(TESTED) --no-fail-fast --profile all --test-threads $(SLOTS) $(NEXTEST_ARGS)
+	@.ci/step "Run the system tests" .ci/tests run system $(NEXTEST_ARGS)
 
 format-check:
 	@.ci/step "Check the format" cargo fmt --all --check
 
 lint:
 	@.ci/step "Run clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
+
+lint-scripts:
+	@.ci/need $(LINT_PACKAGES)
+	@.ci/step "Check the scripts" .ci/lint-scripts "$(CACHE)"
 
 docs: export RUSTDOCFLAGS := -D warnings -A rustdoc::private_intra_doc_links
 docs:
@@ -115,6 +123,10 @@ test-deps: build-deps
 	@.ci/need $(TEST_PACKAGES)
 	@cargo nextest --version >/dev/null 2>&1 || .ci/step "Install cargo-nextest" cargo install --locked cargo-nextest
 
+system-test-deps: test-deps
+	@[ "$$(id -u)" = 0 ] || { echo "make test-system needs root; make test does not" >&2; exit 1; }
+	@.ci/need $(SYSTEM_TEST_PACKAGES)
+
 # Packages of a built binary, outside the source tree; BINARY names another one than the release build's.
 .PHONY: package
 package: $(if $(BINARY),,release) ## Make a Debian package and a tar archive, and print where they are
@@ -125,11 +137,3 @@ package: $(if $(BINARY),,release) ## Make a Debian package and a tar archive, an
 image: $(if $(BINARY),,release) ## Make a container image, and print where it is and its name
 	@.ci/need $(PACKAGE_PACKAGES)
 	@deploy/image/build "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/securanet)" "$(CARGO_TARGET_DIR)/packages"
-
-# dpkg-shlibdeps, strip; and the tree that tests/tests/package.rs installs the package in.
-PACKAGE_PACKAGES := dpkg-dev binutils
-TEST_PACKAGES += $(PACKAGE_PACKAGES) debootstrap
-# They run the image of tests/tests/image.rs.
-TEST_PACKAGES += podman runc
-# For the tools of tests/rivals/kubernetes.
-TEST_PACKAGES += python3-venv

@@ -85,7 +85,8 @@ impl Group {
         settings: &Settings,
         network: &Network,
         gate: &Arc<Gate>,
-        (log, fenced): (GroupLog, BTreeSet<u64>),
+        log: GroupLog,
+        fenced: BTreeSet<u64>,
         replica: Arc<Replica>,
     ) -> Result<Self, RaftError> {
         let id = replica.group();
@@ -97,8 +98,8 @@ impl Group {
         let last_at_start = log.ends().last.map(|id| id.index);
         let slowest = Slowest::new(settings.retention.age);
         let acks = QuorumAcks::new(replica_id);
-        let progress = (slowest.clone(), acks.clone());
-        let peers = GroupNetwork::new(network.clone(), replica_id, replica.clone(), log.clone(), progress);
+        let peers =
+            GroupNetwork::new(network.clone(), replica_id, replica.clone(), log.clone(), slowest.clone(), acks.clone());
         let raft = GroupRaft::new(replica_id, config, peers, log.clone(), machine).await;
         let raft = raft.map_err(|error| stopped(error.to_string()))?;
         if raft.is_initialized().await.map_err(|error| stopped(error.to_string()))? {

@@ -119,7 +119,7 @@ pub fn recover(stores: &Stores, consents: &[Consent], shards: u32, now: UnixMill
     for consent in consents {
         let on_disk = OnDisk::read(stores, consent.group)?;
         let nothing = || RaftError::Settings(format!("this node has no replica of group {}", consent.group));
-        on_disk.ok_or_else(nothing)?.recover(stores, consent, (shards, now), &mut log)?;
+        on_disk.ok_or_else(nothing)?.recover(stores, consent, shards, now, &mut log)?;
         if consent.accept_lost_blobs {
             state.delete(format::missing_blobs_key(consent.group));
         }
@@ -242,7 +242,8 @@ impl OnDisk {
         &self,
         stores: &Stores,
         consent: &Consent,
-        (shards, now): (u32, UnixMillis),
+        shards: u32,
+        now: UnixMillis,
         batch: &mut WriteBatch,
     ) -> Result<(), RaftError> {
         let group = self.group;

@@ -83,7 +83,7 @@ impl Router {
         if named_by(request).next().is_none() || group.is_alone() && missing.is_empty() {
             return Ok(());
         }
-        self.fetch_all(group, from, (missing, urgency_of(request)), |_| StoreError::NotFound).await?;
+        self.fetch_all(group, from, missing, urgency_of(request), |_| StoreError::NotFound).await?;
         // Also the blobs that were here already: they may be from an earlier attempt that failed before the sync.
         self.gate.sync().await.map_err(StoreError::Unavailable)
     }
@@ -93,7 +93,7 @@ impl Router {
     pub(crate) async fn fetch_for_leader(&self, group: &Group, request: &Execute) {
         if let Ok(missing) = self.lease_local_blobs(request).await {
             // The next attempt of the request reports what is still missing.
-            let _ = self.fetch_all(group, None, (missing, urgency_of(request)), |_| StoreError::NotFound).await;
+            let _ = self.fetch_all(group, None, missing, urgency_of(request), |_| StoreError::NotFound).await;
         }
     }
 
@@ -102,7 +102,7 @@ impl Router {
         let group = self.group(id)?;
         let missing = self.gate.hold(blobs.to_vec()).await.map_err(StoreError::Unavailable)?;
         let nowhere = |blob| StoreError::Damaged(format!("no member of group {id} has blob {blob}"));
-        self.fetch_all(group, None, (missing, Urgency::Commit), nowhere).await
+        self.fetch_all(group, None, missing, Urgency::Commit, nowhere).await
     }
 
     /// Fetches blobs with a waiting request or reader: from the node that named them, or from other members of the
@@ -111,7 +111,8 @@ impl Router {
         &self,
         group: &Group,
         from: Option<&str>,
-        (blobs, urgency): (Vec<BlobId>, Urgency),
+        blobs: Vec<BlobId>,
+        urgency: Urgency,
         nowhere: impl Fn(BlobId) -> StoreError,
     ) -> Result<(), StoreError> {
         let holders = group.holders(from);

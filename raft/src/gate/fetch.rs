@@ -216,7 +216,7 @@ impl Gate {
                 Ok(()) = urgency.changed() => {}
             }
         };
-        let got_bytes = self.receive(&mut incoming, (blob, size_bytes), urgency).await?;
+        let got_bytes = self.receive(&mut incoming, blob, size_bytes, urgency).await?;
         self.gate_metrics.fetched(got_bytes, self.network.is_near(&source.node));
         Ok(())
     }
@@ -231,7 +231,7 @@ impl Gate {
         let permits = if source.may_fetch() { &self.permits.by_others } else { &self.permits.direct };
         let permit = permits[urgency as usize].acquire().await.map_err(failed)?;
         let time_limit = if self.network.is_near(&source.node) { NEAR_TIMEOUT } else { FRAME_TIMEOUT };
-        let mut incoming = Incoming::open(&self.network, source, (blob, urgency), time_limit).await?;
+        let mut incoming = Incoming::open(&self.network, source, blob, urgency, time_limit).await?;
         let size_bytes = incoming.size_bytes(source.may_fetch(), time_limit).await?;
         Ok((permit, incoming, size_bytes))
     }
@@ -240,7 +240,8 @@ impl Gate {
     async fn receive(
         &self,
         incoming: &mut Incoming<'_>,
-        (blob, size_bytes): (BlobId, u64),
+        blob: BlobId,
+        size_bytes: u64,
         urgency: &mut watch::Receiver<Urgency>,
     ) -> Result<u64, FetchError> {
         let (content, receiver) = mpsc::channel(FRAMES_MAX);
@@ -307,7 +308,8 @@ impl<'n> Incoming<'n> {
     async fn open(
         network: &Network,
         source: &'n Source,
-        (blob, urgency): (BlobId, Urgency),
+        blob: BlobId,
+        urgency: Urgency,
         time_limit: Duration,
     ) -> Result<Self, FetchError> {
         let node = source.node.as_str();

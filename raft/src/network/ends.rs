@@ -62,7 +62,7 @@ impl Ends {
     }
 
     /// Notes where a replica's log ends, as its vote for this replica says. This replica's log ends at `last`.
-    pub(super) fn note(&self, replica: u64, (vote, last): (Vote, Option<LogId>), end: Option<LogId>) {
+    pub(super) fn note(&self, replica: u64, vote: Vote, last: Option<LogId>, end: Option<LogId>) {
         let until = last.map_or(0, |last| last.index + 1);
         begin(&mut self.searches.lock(), replica, Search { vote, end, found: None, until });
     }
@@ -129,7 +129,7 @@ mod tests {
         let mut log = store.group(GroupId::new(1)).unwrap();
         log.blocking_append(entries(0..1001)).await.unwrap();
         let ends = Ends::new(log);
-        ends.note(2, (Vote::new(3, 1), Some(id(999))), Some(end));
+        ends.note(2, Vote::new(3, 1), Some(id(999)), Some(end));
         ends
     }
 
@@ -180,11 +180,11 @@ mod tests {
         }
         let ends = voted(id(998)).await;
         assert_eq!(answer(&ends, 3, 500..508), "ask it", "it has not voted");
-        ends.note(3, (Vote::new(3, 1), Some(id(999))), Some(id(998)));
+        ends.note(3, Vote::new(3, 1), Some(id(999)), Some(id(998)));
         assert_eq!(answer(&ends, 3, 700..708), "ask it", "its vote came when the search had begun");
         assert_eq!(answer(&ends, 2, 500..500), "ask it", "a heartbeat");
         assert_eq!(answer(&ends, 2, 500..508), "has 499");
-        ends.note(2, (Vote::new(2, 1), Some(id(999))), Some(id(998)));
+        ends.note(2, Vote::new(2, 1), Some(id(999)), Some(id(998)));
         assert_eq!(answer(&ends, 2, 500..508), "ask it", "a vote of another term");
         let ends = voted(id(300)).await;
         assert_eq!(answer(&ends, 2, 500..508), "lacks 301");

@@ -177,7 +177,7 @@ impl Link {
         let support = packing.support();
         let peer_support = packing.support();
         let frame = FrameLimits { items_max: FRAME_APPENDS_MAX, bytes_max: FRAME_BYTES, gather: gather_time(class) };
-        let frames = frames((FrameQueue::new(queue, frame), sessions.clone()), network.node().to_owned(), packing, ask);
+        let frames = frames(FrameQueue::new(queue, frame), sessions.clone(), network.node().to_owned(), packing, ask);
         let open_sessions = sessions.clone();
         let task = tokio::spawn(async move {
             let take = |reply: AppendReply| match reply.outcome {
@@ -190,7 +190,7 @@ impl Link {
                     network.reachability().note_reachable(&node);
                 }
             };
-            let why = run(client, class, frames, (&take, &peer_support), on_response).await;
+            let why = run(client, class, frames, &take, &peer_support, on_response).await;
             if is_votes {
                 network.note_unreachable(&node, &why);
             }
@@ -207,7 +207,8 @@ async fn run(
     mut client: Client,
     class: PeerClass,
     frames: impl Stream<Item = proto::AppendFrame> + Send + 'static,
-    (take, support): (&impl Fn(AppendReply), &PeerSupport),
+    take: &impl Fn(AppendReply),
+    support: &PeerSupport,
     on_response: impl Fn(),
 ) -> String {
     let begun = timeout(BEGIN_TIMEOUT, async {
@@ -264,7 +265,8 @@ impl FrameItem for Waiting {
 
 /// Turns queued items into frames, without those of sessions that have ended.
 fn frames(
-    (queue, sessions): (FrameQueue<Waiting>, Arc<Sessions>),
+    queue: FrameQueue<Waiting>,
+    sessions: Arc<Sessions>,
     node: String,
     outgoing: Outgoing,
     ask: impl Fn() -> Option<u64> + Send + 'static,

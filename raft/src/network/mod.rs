@@ -282,7 +282,8 @@ impl GroupNetwork {
         replica_id: u64,
         replica: Arc<Replica>,
         log: GroupLog,
-        (slowest, acks): (Slowest, QuorumAcks),
+        slowest: Slowest,
+        acks: QuorumAcks,
     ) -> Self {
         Self { network, replica_id, replica, ends: Ends::new(log), slowest, acks }
     }

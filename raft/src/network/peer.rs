@@ -88,7 +88,7 @@ impl Peer {
         let outcome = vote_outcome_from_wire(reply).map_err(|error| self.unreachable(error))?;
         let voted = outcome.map(convert::voted_from_wire).map_err(|why| self.unreachable(why))?;
         if voted.vote_granted && !pre_vote {
-            self.ends.note(self.target, (request.vote, request.last_log_id), voted.last_log_id);
+            self.ends.note(self.target, request.vote, request.last_log_id, voted.last_log_id);
         }
         Ok(voted)
     }

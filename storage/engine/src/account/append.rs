@@ -42,7 +42,7 @@ pub(super) fn append(
     for (each, here) in messages.iter().zip(here) {
         keywords::check(&each.flags)?;
         if let Some(uid) = here {
-            changed |= add_flags(change, &mut mailbox, &mut keywords, (uid, &each.flags))?;
+            changed |= add_flags(change, &mut mailbox, &mut keywords, uid, &each.flags)?;
             map.to.push(uid);
             continue;
         }
@@ -63,7 +63,8 @@ fn add_flags(
     change: &mut Change<'_, '_>,
     mailbox: &mut Mailbox,
     keywords: &mut Keywords,
-    (uid, more): (Uid, &Flags),
+    uid: Uid,
+    more: &Flags,
 ) -> Step<bool> {
     let found = instances::all(&change.tx.view(), change.keys, mailbox.id, &UidSet::from_uids([uid]))?;
     let Some((_, before)) = found.into_iter().next() else { return Ok(false) };

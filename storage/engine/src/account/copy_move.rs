@@ -36,7 +36,7 @@ pub(super) fn copy_messages(
     if level::level(&change.tx.view())? >= Level::COPY_STEPS {
         copies::check_limit(change, found.len() as u64)?;
     }
-    junk::train(change, (from, to), found.iter().map(|(_, instance)| instance.email))?;
+    junk::train(change, from, to, found.iter().map(|(_, instance)| instance.email))?;
     Ok(AccountReply::Uids(add_instances(change, found, target)?))
 }
 
@@ -53,7 +53,7 @@ pub(super) fn move_messages(
     if found.is_empty() {
         return Ok(AccountReply::Uids(UidMap::default()));
     }
-    junk::train(change, (from, to), found.iter().map(|(_, instance)| instance.email))?;
+    junk::train(change, from, to, found.iter().map(|(_, instance)| instance.email))?;
     source.remove_instances(change, &found)?;
     source.close(change);
     // Opened after the source is closed, because it may be the same mailbox.

@@ -45,7 +45,8 @@ fn find(change: &Change<'_, '_>) -> Result<Option<MailboxId>, EngineError> {
 /// Adds training jobs for messages that a user copies or moves into Junk, or from there to a mailbox other than Trash.
 pub(super) fn train(
     change: &mut Change<'_, '_>,
-    (from, to): (MailboxId, MailboxId),
+    from: MailboxId,
+    to: MailboxId,
     emails: impl Iterator<Item = EmailId>,
 ) -> Result<(), EngineError> {
     if from == to || level::level(&change.tx.view())? < Level::SCREENING {
@@ -57,5 +58,5 @@ pub(super) fn train(
         _ => return Ok(()),
     };
     let account = AccountRef { id: change.keys.account(), epoch: change.row.epoch };
-    training::add(change.tx, change.stamp, (account, is_spam), emails)
+    training::add(change.tx, change.stamp, account, is_spam, emails)
 }

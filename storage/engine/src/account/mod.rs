@@ -77,7 +77,7 @@ pub(crate) fn apply(
 ) -> Result<AccountReply, EngineError> {
     let done = match command {
         AccountCommand::Provision { tenant, domain, quota } => {
-            provision::provision(tx, stamp, account, (*tenant, *domain), *quota)
+            provision::provision(tx, stamp, account, *tenant, *domain, *quota)
         }
         AccountCommand::Remove => provision::remove(tx, stamp, account),
         AccountCommand::SetQuota(quota) => provision::set_quota(tx, account, *quota),

@@ -29,7 +29,8 @@ pub(super) fn provision(
     tx: &mut Tx<'_>,
     stamp: UnixMillis,
     account: AccountRef,
-    (tenant, domain): (TenantId, DomainId),
+    tenant: TenantId,
+    domain: DomainId,
     quota: Quota,
 ) -> Step<AccountReply> {
     let keys = AccountKeys::new(tx.view().space(), account.id);

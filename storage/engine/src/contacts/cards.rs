@@ -18,7 +18,8 @@ use crate::{EngineError, account};
 pub(super) fn put(
     change: &mut Change<'_, '_>,
     book: &str,
-    (name, new): (&str, &NewCard),
+    name: &str,
+    new: &NewCard,
     condition: &Condition,
 ) -> Step<BookReply> {
     books::check_name(name)?;

@@ -102,7 +102,7 @@ fn run(tx: &mut Tx<'_>, owner: Owner, book: &str, command: &BookCommand) -> Step
             books::put(&mut change, book, *is_new, [title.as_deref(), description.as_deref()])?
         }
         BookCommand::Delete => books::delete(&mut change, book)?,
-        BookCommand::PutCard(name, card, condition) => cards::put(&mut change, book, (name, card), condition)?,
+        BookCommand::PutCard(name, card, condition) => cards::put(&mut change, book, name, card, condition)?,
         BookCommand::DeleteCard(name, condition) => cards::delete(&mut change, book, name, condition)?,
     };
     let Change { totals, .. } = change;

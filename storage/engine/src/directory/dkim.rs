@@ -43,7 +43,8 @@ pub(super) fn put(
     clock: UnixMillis,
     name: &DomainName,
     selector: &Selector,
-    (algorithm, private): (DkimAlgorithm, &PrivateKey),
+    algorithm: DkimAlgorithm,
+    private: &PrivateKey,
 ) -> Outcome {
     let domain = domain(tx, name)?;
     let keys = of_domain(&tx.view(), domain.id)?;

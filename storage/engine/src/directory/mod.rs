@@ -152,16 +152,21 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::PutRelay(relay) => relays::put(tx, relay),
         C::DeleteRelay { name } => relays::delete(tx, name),
         C::PutDkimKey { domain, selector, algorithm, private } => {
-            dkim::put(tx, clock, domain, selector, (*algorithm, private))
+            dkim::put(tx, clock, domain, selector, *algorithm, private)
         }
         C::SetDkimState { domain, selector, state } => dkim::set_state(tx, domain, selector, *state),
         C::DeleteDkimKey { domain, selector } => dkim::delete(tx, domain, selector),
         C::PutStsPolicy(policy) => sts::put(tx, clock, policy),
         C::CountTls(counts) => tls_reports::count(tx, clock, counts),
-        C::TakeTlsReport { day, domain, by } => tls_reports::take(tx, clock, (*day, domain), *by),
-        C::SettleTlsReport { day, domain, by, done, again_after } => {
-            tls_reports::settle(tx, clock, (*day, domain), *by, (done, *again_after))
-        }
+        C::TakeTlsReport { day, domain, by } => tls_reports::take(tx, clock, *day, domain, *by),
+        C::SettleTlsReport { day, domain, by, done, again_after } => tls_reports::settle(
+            tx,
+            clock,
+            *day,
+            domain,
+            *by,
+            tls_reports::ReportResult { done, again_after: *again_after },
+        ),
         C::SendTlsReports { day, domains } => tls_reports::send_now(tx, clock, *day, domains),
         C::SetForwarding { account, forwarding } => forwardings::set(tx, *account, forwarding.as_ref()),
         C::SetAuthority(authority) => nodes::set_authority(tx, authority),
@@ -169,7 +174,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::PutJoinToken(token) => nodes::put_token(tx, clock, token),
         C::Join { token, key, facts } => {
             lifecycle::keep(tx, &facts.name)?;
-            nodes::join(tx, clock, (token, key), facts)
+            nodes::join(tx, clock, token, key, facts)
         }
         C::UpdateNode(facts) => nodes::update(tx, facts),
         C::SetNodeState { name, state } => nodes::set_state(tx, name, *state),

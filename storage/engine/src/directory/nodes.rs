@@ -118,12 +118,7 @@ pub(super) fn put_token(tx: &mut Tx<'_>, clock: UnixMillis, token: &JoinToken) -
     Ok(DirectoryReply::Done)
 }
 
-pub(super) fn join(
-    tx: &mut Tx<'_>,
-    clock: UnixMillis,
-    (token, key): (&[u8; 32], &[u8; 32]),
-    facts: &NodeFacts,
-) -> Outcome {
+pub(super) fn join(tx: &mut Tx<'_>, clock: UnixMillis, token: &[u8; 32], key: &[u8; 32], facts: &NodeFacts) -> Outcome {
     let row_key = token_key(&tx.view(), token);
     let row: Option<TokenRow> = tx.view().get_record(&row_key)?;
     let row = row.filter(|row| row.token.expires > clock).ok_or(DirectoryRefusal::Token)?;

@@ -54,7 +54,7 @@ pub(super) fn put(tx: &mut Tx<'_>, clock: UnixMillis, policy: &StsPolicyRow) -> 
     }
     forget_ended(tx, clock)?;
     add(tx, &policy)?;
-    make_room(tx, (STS_POLICIES_MAX, STS_BYTES_MAX))?;
+    make_room(tx, STS_POLICIES_MAX, STS_BYTES_MAX)?;
     Ok(DirectoryReply::Done)
 }
 
@@ -90,7 +90,7 @@ fn forget_ended(tx: &mut Tx<'_>, clock: UnixMillis) -> Result<(), EngineError> {
 }
 
 /// Deletes the policies that expire first until the rest is within the limits.
-fn make_room(tx: &mut Tx<'_>, (rows_max, bytes_max): (u64, u64)) -> Result<(), EngineError> {
+fn make_room(tx: &mut Tx<'_>, rows_max: u64, bytes_max: u64) -> Result<(), EngineError> {
     loop {
         let (rows, bytes) = counted(&tx.view())?;
         if rows <= rows_max && bytes <= bytes_max {
@@ -143,12 +143,12 @@ mod tests {
     #[test]
     fn policies_beyond_the_limit_are_deleted_by_expiry() {
         let group = Group::new(0);
-        for bounds in [(2, 1000), (1000, 25)] {
+        for (rows_max, bytes_max) in [(2, 1000), (1000, 25)] {
             let mut tx = Tx::new(&group.store, group.space);
             for (domain, age) in [("b.example", 20), ("a.example", 10), ("c.example", 30)] {
                 add(&mut tx, &policy(domain, age)).unwrap();
             }
-            make_room(&mut tx, bounds).unwrap();
+            make_room(&mut tx, rows_max, bytes_max).unwrap();
             let left = |domain: &str| get(&tx.view(), &policy(domain, 0).domain).unwrap().is_some();
             assert_eq!((left("a.example"), left("b.example"), left("c.example")), (false, true, true));
             assert_eq!(counted(&tx.view()).unwrap(), (2, 20));

@@ -129,7 +129,7 @@ fn count_one(tx: &mut Tx<'_>, today: u32, counts: &TlsCounts) -> Result<(), Engi
 }
 
 /// Assigns a due report to a gateway.
-pub(super) fn take(tx: &mut Tx<'_>, clock: UnixMillis, (day, domain): (u32, &DomainName), by: [u8; 16]) -> Outcome {
+pub(super) fn take(tx: &mut Tx<'_>, clock: UnixMillis, day: u32, domain: &DomainName, by: [u8; 16]) -> Outcome {
     let known = must_exist(tx, day, domain)?;
     if known.due.is_none_or(|due| due > clock) {
         return Err(DirectoryRefusal::Invalid(format!("no report to {domain} is due")).into());
@@ -140,14 +140,25 @@ pub(super) fn take(tx: &mut Tx<'_>, clock: UnixMillis, (day, domain): (u32, &Dom
     Ok(DirectoryReply::Done)
 }
 
-/// Records the result: the endpoints that accepted the report, and the time until the retry for the others, if any.
+/// The result of sending a report.
+#[derive(Clone, Copy)]
+pub(super) struct ReportResult<'a> {
+    /// The endpoints that accepted it.
+    pub(super) done: &'a [String],
+    /// The time until the retry for the others, if any.
+    pub(super) again_after: Option<u32>,
+}
+
+/// Records the result, if the report is still assigned to that gateway.
 pub(super) fn settle(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
-    (day, domain): (u32, &DomainName),
+    day: u32,
+    domain: &DomainName,
     by: [u8; 16],
-    (done, again_after): (&[String], Option<u32>),
+    result: ReportResult<'_>,
 ) -> Outcome {
+    let ReportResult { done, again_after } = result;
     let known = must_exist(tx, day, domain)?;
     if known.taken_by != Some(by) {
         return Err(DirectoryRefusal::Invalid(format!("the report to {domain} was taken by another")).into());

@@ -113,7 +113,7 @@ struct Held {
 pub(crate) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &QueueCommand) -> Result<QueueReply, EngineError> {
     match command {
         QueueCommand::FanOut(fan_out) => enter::fan_out(tx, clock, fan_out),
-        QueueCommand::Settle { target, sequence, refused } => settle::settle(tx, clock, (*target, *sequence), refused),
+        QueueCommand::Settle { target, sequence, refused } => settle::settle(tx, clock, *target, *sequence, refused),
         QueueCommand::Release { held, to } => held::release(tx, clock, held, *to),
         QueueCommand::Discard(held) => held::discard(tx, held),
     }

@@ -19,7 +19,8 @@ use crate::{
 pub(super) fn settle(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
-    (group, sequence): (GroupId, u64),
+    group: GroupId,
+    sequence: u64,
     refused: &[(u32, AccountRefusal)],
 ) -> Result<QueueReply, EngineError> {
     let pending_key = tx.key(Table::QueuePending).u32(group.get()).u64(sequence);

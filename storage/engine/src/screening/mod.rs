@@ -39,7 +39,7 @@ pub(crate) fn apply(
         C::Release(id) => quarantine::release(tx, clock, *id),
         C::Delete(id) => Ok(quarantine::take(tx, *id)?.map_or(ScreeningReply::NotFound, |_| ScreeningReply::Done)),
         C::Expire => quarantine::expire(tx, clock).map(done),
-        C::Announce(account, until, notice) => quarantine::announce(tx, clock, (*account, *until), notice.as_deref()),
+        C::Announce(account, until, notice) => quarantine::announce(tx, clock, *account, *until, notice.as_deref()),
         C::TakeTraining => training::take(tx, clock).map(ScreeningReply::Taken),
         C::SettleTraining(job) => training::settle(tx, job).map(done),
     }

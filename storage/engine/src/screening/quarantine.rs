@@ -105,7 +105,8 @@ pub(super) fn expire(tx: &mut Tx<'_>, clock: UnixMillis) -> Result<(), EngineErr
 pub(super) fn announce(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
-    (account, until): (AccountId, UnixMillis),
+    account: AccountId,
+    until: UnixMillis,
     notice: Option<&FanOut>,
 ) -> Result<ScreeningReply, EngineError> {
     if !is_due(&tx.view(), account, clock)? {

@@ -25,7 +25,8 @@ const DAYS: Recent<(u64, u32)> = Recent::new(Kind::TrainingDays as u8, DAY_MILLI
 pub(crate) fn add(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
-    (account, is_spam): (AccountRef, bool),
+    account: AccountRef,
+    is_spam: bool,
     emails: impl Iterator<Item = EmailId>,
 ) -> Result<(), EngineError> {
     let today = clock.get() / DAY_MILLIS;

@@ -29,11 +29,11 @@ pub(super) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &ProtectionComm
         C::Count(batch) => counters::add(tx, clock, batch)?,
         C::Ban(network, seconds, reason) => bans::add(tx, clock, *network, *seconds, reason)?,
         C::Unban(network) => bans::end(tx, clock, *network)?,
-        C::Suspect(account, measure, reason) => restrictions::suspect(tx, clock, *account, (*measure, reason))?,
+        C::Suspect(account, measure, reason) => restrictions::suspect(tx, clock, *account, *measure, reason)?,
         C::Release(account) => restrictions::clear(tx, clock, *account, None)?,
         C::Secure(account) => restrictions::secure(tx, clock, *account)?,
         C::AddAppPassword(account, label, verifiers, rule) => {
-            return restrictions::add_app_password(tx, clock, *account, (label, verifiers), rule);
+            return restrictions::add_app_password(tx, clock, *account, label, verifiers, rule);
         }
         C::Unsubscribe { list, member } => unsubscribe(tx, list, member)?,
         C::CountDmarc(id, counts) => dmarc_reports::add(tx, clock, id, counts)?,

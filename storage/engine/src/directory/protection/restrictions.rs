@@ -60,7 +60,8 @@ pub(super) fn suspect(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
     id: AccountId,
-    (measure, reason): (Measure, &str),
+    measure: Measure,
+    reason: &str,
 ) -> Result<(), Failure> {
     accounts::must_exist(tx, id)?;
     accounts::check_text("a reason", reason, 200)?;
@@ -111,7 +112,8 @@ pub(super) fn add_app_password(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
     id: AccountId,
-    (label, verifiers): (&str, &Verifiers),
+    label: &str,
+    verifiers: &Verifiers,
     rule: &AppPasswordRule,
 ) -> Outcome {
     let reply = credentials::add_app_password(tx, clock, id, label, verifiers)?;

@@ -44,7 +44,7 @@ pub(super) fn put(tx: &mut Tx<'_>, clock: UnixMillis, at: EntryRef<'_>, new: &En
     let before = free_addresses(tx, &row)?;
     let target = new.target().ok_or_else(|| invalid("the entry has no address"))?;
     match &new.kind {
-        EntryKind::User(user) => row.account = Some(put_account(tx, clock, (at, &row), target, user)?),
+        EntryKind::User(user) => row.account = Some(put_account(tx, clock, at, &row, target, user)?),
         _ if row.account.is_some() => return Err(invalid("the entry has an account and is no longer a user")),
         EntryKind::List => put_list(tx, target, before.list)?,
         EntryKind::Contact(_) | EntryKind::Elsewhere | EntryKind::Moving => {}
@@ -153,7 +153,8 @@ fn remove_references(tx: &mut Tx<'_>, freed: &[Address]) -> Result<(), EngineErr
 fn put_account(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
-    (at, row): (EntryRef<'_>, &EntryRow),
+    at: EntryRef<'_>,
+    row: &EntryRow,
     address: &Address,
     user: &User,
 ) -> Result<AccountId, Failure> {

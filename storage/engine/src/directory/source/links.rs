@@ -44,7 +44,8 @@ pub(super) fn link(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
     id: AccountId,
-    (source, entry): (&SourceName, &EntryId),
+    source: &SourceName,
+    entry: &EntryId,
     login_names: &[String],
 ) -> Result<(), Failure> {
     sources::must_exist(&tx.view(), source)?;

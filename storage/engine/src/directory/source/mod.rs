@@ -31,7 +31,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &SourceCommand)
         C::Put(source) => sources::put(tx, source)?,
         C::Delete(name) => sources::delete(tx, name)?,
         C::Link { account, source, entry, login_names } => {
-            links::link(tx, clock, *account, (source, entry), login_names)?;
+            links::link(tx, clock, *account, source, entry, login_names)?;
         }
         C::Release(source, entry) => entries::release(tx, source, entry)?,
         C::CacheVerifier { account, credential_version, cached } => {

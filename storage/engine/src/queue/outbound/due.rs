@@ -44,8 +44,8 @@ pub(super) fn due(view: &ReadView<'_>, page: Page, after: Option<&DueCursor>) ->
     let destinations_max = page.destinations_max.clamp(1, ROWS_MAX) as usize;
     let rows_max = page.rows_max.clamp(1, ROWS_MAX) as usize;
     let mut cursor = after.cloned().unwrap_or_default();
-    let mut normal = line(view, &counters, Line::Normal, (page.now, cursor.normal.as_ref()), destinations_max)?;
-    let mut bulk = line(view, &counters, Line::Bulk, (page.now, cursor.bulk.as_ref()), destinations_max)?;
+    let mut normal = line(view, &counters, Line::Normal, page.now, cursor.normal.as_ref(), destinations_max)?;
+    let mut bulk = line(view, &counters, Line::Bulk, page.now, cursor.bulk.as_ref(), destinations_max)?;
     // A line that returned the maximum may have more.
     let more = normal.len() == destinations_max || bulk.len() == destinations_max;
     let mut seen = BTreeSet::new();
@@ -76,11 +76,12 @@ fn line(
     view: &ReadView<'_>,
     counters: &Counters,
     line: Line,
-    (now, after): (UnixMillis, Option<&DueEntry>),
+    now: UnixMillis,
+    after: Option<&DueEntry>,
     destinations_max: usize,
 ) -> Result<VecDeque<DueEntry>, EngineError> {
     let mut found = VecDeque::new();
-    until_now(view, counters, line, (now, after), |at, fields| {
+    until_now(view, counters, line, now, after, |at, fields| {
         let name = std::str::from_utf8(fields.rest()).map_err(|_| super::inconsistent("a destination is not UTF-8"))?;
         found.push_back((at, name.to_owned()));
         Ok(if found.len() < destinations_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
@@ -107,7 +108,7 @@ fn of_destination(
     let row = row.ok_or_else(|| super::inconsistent("a destination is due but has no row"))?;
     let mut waiting: [VecDeque<RecipientId>; CLASSES] = Default::default();
     for class in Class::ALL {
-        waiting[class as usize] = first_due(view, &name, class, (row.first[class as usize], now), rows_max)?;
+        waiting[class as usize] = first_due(view, &name, class, row.first[class as usize], now, rows_max)?;
     }
     let [mut normal, mut bulk] = waiting;
     let mut places = Vec::new();
@@ -125,7 +126,8 @@ fn first_due(
     view: &ReadView<'_>,
     name: &str,
     class: Class,
-    (first, now): (Option<Slot>, UnixMillis),
+    first: Option<Slot>,
+    now: UnixMillis,
     rows_max: usize,
 ) -> Result<VecDeque<RecipientId>, EngineError> {
     let keys = Keys(view.space());

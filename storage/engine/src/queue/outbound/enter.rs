@@ -102,7 +102,7 @@ fn add_item(change: &mut Change<'_, '_>, outbound: &Outbound) -> Result<u64, Eng
     let class = classify(change, outbound)?;
     let is_held = operate::is_held(change.tx, &outbound.origin)?;
     for (position, to) in (0..open).zip(&outbound.recipients) {
-        add_recipient(change, RecipientId { item: number, position }, to, (outbound, class, is_held))?;
+        add_recipient(change, RecipientId { item: number, position }, to, outbound, class, is_held)?;
     }
     change.touch();
     Ok(number)
@@ -141,7 +141,9 @@ fn add_recipient(
     change: &mut Change<'_, '_>,
     place: RecipientId,
     to: &OutboundRecipient,
-    (outbound, class, is_held): (&Outbound, Class, bool),
+    outbound: &Outbound,
+    class: Class,
+    is_held: bool,
 ) -> Result<(), EngineError> {
     let deadline = outbound.options.deliver_by;
     let mut row = Recipient {

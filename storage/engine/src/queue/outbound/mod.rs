@@ -124,7 +124,7 @@ pub(crate) fn apply(
         OutboundCommand::Settle(settlements) => settle::settle(tx, clock, settlements),
         OutboundCommand::RequeueExpired { epoch } => take_over::take_over(tx, clock, *epoch),
         OutboundCommand::Report { item, notice, positions, message } => {
-            report::report(tx, clock, *item, (*notice, positions), message.as_deref())
+            report::report(tx, clock, *item, *notice, positions, message.as_deref())
         }
         OutboundCommand::Destination { destination, alive } => {
             destination::set_reachable(tx, clock, destination, *alive)

@@ -17,7 +17,8 @@ pub(super) fn report(
     tx: &mut Tx<'_>,
     clock: UnixMillis,
     item: u64,
-    (notice, positions): (Notice, &[u32]),
+    notice: Notice,
+    positions: &[u32],
     message: Option<&Acceptance>,
 ) -> Result<OutboundReply, EngineError> {
     if positions.len() > RECIPIENTS_MAX {

@@ -107,7 +107,8 @@ pub(super) fn until_now(
     view: &ReadView<'_>,
     counters: &Counters,
     line: Line,
-    (now, after): (UnixMillis, Option<&(UnixMillis, String)>),
+    now: UnixMillis,
+    after: Option<&(UnixMillis, String)>,
     mut each: impl FnMut(UnixMillis, Fields<'_>) -> Result<ControlFlow<()>, EngineError>,
 ) -> Result<(), EngineError> {
     let keys = Keys(view.space());

@@ -30,8 +30,8 @@ pub(super) fn timers(view: &ReadView<'_>, now: UnixMillis, rows_max: u32) -> Res
         (Line::Probe, probe),
     ];
     let mut turns = VecDeque::new();
-    for kind in kinds {
-        turns.push_back(of_line(view, &counters, kind, now, rows_max)?);
+    for (line, read) in kinds {
+        turns.push_back(of_line(view, &counters, line, read, now, rows_max)?);
     }
     if counters.earliest[Line::Closed as usize] <= forget::horizon(now) {
         turns.push_back(VecDeque::from([Timer::Forget]));
@@ -57,12 +57,13 @@ fn probe(subject: Fields<'_>) -> Result<Timer, EngineError> {
 fn of_line(
     view: &ReadView<'_>,
     counters: &Counters,
-    (line, read): (Line, ReadTimer),
+    line: Line,
+    read: ReadTimer,
     now: UnixMillis,
     rows_max: usize,
 ) -> Result<VecDeque<Timer>, EngineError> {
     let mut timers = VecDeque::new();
-    until_now(view, counters, line, (now, None), |_, subject| {
+    until_now(view, counters, line, now, None, |_, subject| {
         timers.push_back(read(subject)?);
         Ok(if timers.len() < rows_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;

@@ -6,6 +6,8 @@
 mod division;
 pub(crate) mod judge;
 mod quarantine;
+#[cfg(test)]
+mod tests;
 
 use std::{net::IpAddr, time::Duration};
 

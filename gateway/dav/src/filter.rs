@@ -153,3 +153,129 @@ impl Filter {
         self.0.needles(of_property).map(Needle::merged)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use securanet_gateway::contacts::Index;
+
+    use super::*;
+    use crate::xml;
+
+    const CARD: &str = "BEGIN:VCARD\r\nVERSION:4.0\r\nFN:Péter Li\r\nN:Li;Péter;;;\r\nEMAIL;TYPE=work:peter@work.example\r\n\
+        item1.EMAIL;TYPE=home:li@home.example\r\nTEL:tel:+49-30-1\r\nNOTE:Plays chess\r\nEND:VCARD\r\n";
+
+    fn filter(attributes: &str, content: &str) -> Result<Filter, Refusal> {
+        Filter::of(
+            &xml::parse(format!("<filter xmlns='{CARDDAV}' {attributes}>{content}</filter>").as_bytes()).unwrap(),
+        )
+    }
+
+    fn text(attributes: &str, text: &str) -> String {
+        format!("<text-match {attributes}>{text}</text-match>")
+    }
+
+    fn property(name: &str, content: &str) -> String {
+        format!("<prop-filter name='{name}'>{content}</prop-filter>")
+    }
+
+    /// As in a search, the index preselects the card.
+    fn finds(attributes: &str, content: &str) -> bool {
+        let filter = filter(attributes, content).unwrap();
+        let card = VCard::parse(CARD).unwrap();
+        let index = Index::of(&card.contact());
+        filter.needles().is_none_or(|needles| needles.iter().any(|needle| needle.is_in(&index)))
+            && filter.matches(&card)
+    }
+
+    /// RFC 6352 10.5.4.
+    #[test]
+    fn text_is_compared_by_match_type_and_collation() {
+        for (name, attributes, value, expected) in [
+            ("FN", "", "TER l", true),
+            ("fn", "", "peter", true),
+            ("FN", "", "paul", false),
+            ("FN", "match-type='equals'", "peter li", true),
+            ("FN", "match-type='equals'", "peter", false),
+            ("FN", "match-type='starts-with'", "pet", true),
+            ("FN", "match-type='starts-with'", "li", false),
+            ("FN", "match-type='ends-with'", "li", true),
+            ("FN", "match-type='ends-with'", "pet", false),
+            ("FN", "collation='default'", "PETER", true),
+            ("FN", "collation='i;ascii-casemap'", "PETER", true),
+            ("FN", "collation='i;octet'", "Péter", true),
+            ("FN", "collation='i;octet'", "péter", false),
+            ("FN", "collation='i;octet'", "Peter", false),
+            ("FN", "negate-condition='yes'", "paul", true),
+            ("FN", "negate-condition='yes'", "peter", false),
+            ("FN", "negate-condition='no'", "peter", true),
+            ("N", "", "li;peter", true),
+            ("EMAIL", "", "home.example", true),
+            ("TEL", "", "tel:+49", true),
+            ("NOTE", "", "chess", true),
+            ("NICKNAME", "", "peter", false),
+            ("NICKNAME", "negate-condition='yes'", "peter", false),
+        ] {
+            assert_eq!(finds("", &property(name, &text(attributes, value))), expected, "{name} {attributes} {value}");
+        }
+    }
+
+    /// RFC 6352 10.5.1 to 10.5.3.
+    #[test]
+    fn properties_and_parameters_are_tested_for_presence_and_value() {
+        for (name, content, expected) in [
+            ("EMAIL", "", true),
+            ("ORG", "", false),
+            ("EMAIL", "<is-not-defined/>", false),
+            ("ORG", "<is-not-defined/>", true),
+            ("EMAIL", "<param-filter name='type'/>", true),
+            ("FN", "<param-filter name='TYPE'/>", false),
+            ("EMAIL", "<param-filter name='TYPE'><is-not-defined/></param-filter>", false),
+            ("FN", "<param-filter name='TYPE'><is-not-defined/></param-filter>", true),
+            ("EMAIL", "<param-filter name='TYPE'><text-match>HOME</text-match></param-filter>", true),
+            ("EMAIL", "<param-filter name='TYPE'><text-match>cell</text-match></param-filter>", false),
+        ] {
+            assert_eq!(finds("", &property(name, content)), expected, "{name} {content}");
+        }
+    }
+
+    /// RFC 6352 10.5.
+    #[test]
+    fn any_test_suffices_unless_all_are_requested() {
+        for (attributes, name, note, expected) in [
+            ("", "paul", "chess", true),
+            ("test='anyof'", "peter", "golf", true),
+            ("test='anyof'", "paul", "golf", false),
+            ("test='allof'", "peter", "chess", true),
+            ("test='allof'", "peter", "golf", false),
+            ("test='allof'", "paul", "chess", false),
+        ] {
+            let content = property("FN", &text("", name)) + &property("NOTE", &text("", note));
+            assert_eq!(finds(attributes, &content), expected, "{attributes} {name} {note}");
+        }
+        assert!(finds("", ""), "an empty filter matches all cards");
+    }
+
+    #[test]
+    fn all_tests_of_a_property_hold_for_the_same_instance() {
+        for (kind, expected) in [("work", true), ("home", false)] {
+            let tests = format!("{}<param-filter name='TYPE'>{}</param-filter>", text("", "peter@"), text("", kind));
+            assert_eq!(finds("", &format!("<prop-filter name='EMAIL' test='allof'>{tests}</prop-filter>")), expected);
+        }
+    }
+
+    /// RFC 6352 8.6.
+    #[test]
+    fn unsupported_filter_names_its_precondition() {
+        for (content, precondition) in [
+            (property("FN", &text("collation='i;basic'", "a")), "<card:supported-collation/>"),
+            (property("FN", &text("match-type='regex'", "a")), "<card:supported-filter/>"),
+            (property("FN", "<param-filter/>"), "<card:supported-filter/>"),
+            ("<prop-filter/>".to_owned(), "<card:supported-filter/>"),
+            (property("FN", &text("", "a").repeat(TESTS_MAX)), "<card:supported-filter/>"),
+        ] {
+            let refusal = filter("", &content).err();
+            assert!(matches!(&refusal, Some(Refusal::Precondition(_, name)) if name == precondition), "{refusal:?}");
+        }
+        assert!(filter("", &property("FN", &text("", "a").repeat(TESTS_MAX - 1))).is_ok());
+    }
+}

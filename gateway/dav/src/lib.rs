@@ -15,6 +15,8 @@ mod refusal;
 mod reports;
 mod session;
 mod sync;
+#[cfg(test)]
+mod tests;
 mod xml;
 
 use std::sync::Arc;

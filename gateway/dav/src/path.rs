@@ -81,3 +81,68 @@ impl Resource {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACCOUNT: AccountId = AccountId::new(7);
+
+    fn card(book: &str, name: &str) -> Resource {
+        Resource::Card(BookPath::Personal(book.to_owned()), name.to_owned())
+    }
+
+    #[test]
+    fn each_resource_has_one_path() {
+        for (path, resource) in [
+            ("/dav/", Resource::Root),
+            ("/dav/principals/7/", Resource::Principal),
+            ("/dav/addressbooks/7/", Resource::Home),
+            ("/dav/addressbooks/7/contacts/", Resource::Book(BookPath::Personal("contacts".to_owned()))),
+            ("/dav/addressbooks/7/company/", Resource::Book(BookPath::Company)),
+            ("/dav/addressbooks/7/company/a.vcf", Resource::Card(BookPath::Company, "a.vcf".to_owned())),
+            ("/dav/directory/", Resource::Book(BookPath::Directory)),
+            ("/dav/directory/a.vcf", Resource::Card(BookPath::Directory, "a.vcf".to_owned())),
+            ("/dav/addressbooks/7/b/a-b_c~d@e.vcf", card("b", "a-b_c~d@e.vcf")),
+            ("/dav/addressbooks/7/b%C3%A9/%2F%20%25%26%3C%3F%23", card("bé", "/ %&<?#")),
+        ] {
+            assert_eq!(resource.href(ACCOUNT), path);
+            assert_eq!(Resource::parse(path, ACCOUNT), Some(resource), "{path}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_name_the_same_resource() {
+        for (path, resource) in [
+            ("/", Resource::Root),
+            ("/dav", Resource::Root),
+            ("/dav//addressbooks/7", Resource::Home),
+            ("https://mail.example.org:8443/dav/principals/7/", Resource::Principal),
+            ("/dav/addressbooks/%37/%63ompany", Resource::Book(BookPath::Company)),
+            ("/dav/addressbooks/7/b%c3%a9/a%40b+c", card("bé", "a@b+c")),
+        ] {
+            assert_eq!(Resource::parse(path, ACCOUNT), Some(resource), "{path}");
+        }
+    }
+
+    #[test]
+    fn paths_of_other_accounts_and_unknown_paths_name_nothing() {
+        for path in [
+            "/dav/principals/8/",
+            "/dav/addressbooks/8/",
+            "/dav/addressbooks/07/",
+            "/dav/addressbooks/8/contacts/a.vcf",
+            "/dav/addressbooks/8/company/",
+            "/dav/addressbooks/7/../8/contacts/",
+            "/dav/addressbooks/7/contacts/a/b",
+            "/dav/addressbooks/7/%ff/",
+            "/dav/addressbooks/",
+            "/dav/directory/a/b",
+            "/dav/calendars/7/",
+            "a.vcf",
+            "",
+        ] {
+            assert_eq!(Resource::parse(path, ACCOUNT), None, "{path}");
+        }
+    }
+}

@@ -73,3 +73,53 @@ fn refusal(error: &LoginError) -> Response {
         _ => challenge(error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use securanet_gateway::model::StoreError;
+
+    use super::*;
+
+    /// RFC 7617 2 and B.2.
+    #[test]
+    fn credentials_end_the_name_at_the_first_colon() {
+        let check = |scheme: &str, decoded: &[u8], expected: Option<(&str, &str)>| {
+            let found = credentials(format!("{scheme}{}", BASE64_STANDARD.encode(decoded)).as_bytes());
+            let found = found.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
+            assert_eq!(found, expected, "{scheme}{}", decoded.escape_ascii());
+        };
+        check("Basic ", b"ann:secret", Some(("ann", "secret")));
+        check("bASIC   ", b"ann: a:b ", Some(("ann", " a:b ")));
+        check("Basic ", b"ann:", Some(("ann", "")));
+        check("Basic ", "zoë:5€".as_bytes(), Some(("zoë", "5€")));
+        check("Basic ", b"zo\xeb:5\x80", Some(("zoë", "5€")));
+        check("Basic ", b"ann", None);
+        check("Basic ", b"", None);
+        check("Basic *", b"ann:secret", None);
+        check("Basic", b"ann:secret", None);
+        check("Bearer ", b"ann:secret", None);
+    }
+
+    #[test]
+    fn temporary_failure_does_not_ask_for_another_password() {
+        let throttled = |millis| LoginError::TooManyAttempts { retry_after: Duration::from_millis(millis) };
+        for (error, status, retry_after) in [
+            (LoginError::Refused, 401, None),
+            (LoginError::Disabled, 401, None),
+            (LoginError::PasswordExpired, 401, None),
+            (throttled(30_000), 429, Some("30")),
+            (throttled(1), 429, Some("1")),
+            (LoginError::TooManySessions, 429, None),
+            (LoginError::SourceUnavailable, 503, None),
+            (LoginError::Store(StoreError::Busy), 503, Some("10")),
+        ] {
+            let response = refusal(&error).0;
+            let field = |name| response.headers().get(name).map(|value| value.to_str().unwrap());
+            assert_eq!(response.status(), status, "{error:?}");
+            assert_eq!(field(header::WWW_AUTHENTICATE).is_some(), status == 401, "{error:?}");
+            assert_eq!(field(header::RETRY_AFTER), retry_after, "{error:?}");
+        }
+    }
+}

@@ -9,6 +9,8 @@ mod message;
 pub mod metric;
 mod server;
 pub mod setup;
+#[cfg(test)]
+mod tests;
 pub mod unsubscribe;
 pub mod xml;
 

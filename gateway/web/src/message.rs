@@ -122,3 +122,36 @@ pub fn escape(text: &str) -> String {
     }
     escaped
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::request;
+
+    #[test]
+    fn parameter_is_decoded_and_keeps_a_plus() {
+        for (target, expected) in [
+            ("/?email=a%40x", Some("a@x")),
+            ("/?other=1&EMail=a+b@x&email=c", Some("a+b@x")),
+            ("/?email=zo%C3%AB%26=", Some("zoë&=")),
+            ("/?email=", Some("")),
+            ("/?email", None),
+            ("/?emails=a", None),
+            ("/", None),
+        ] {
+            assert_eq!(request(&format!("GET {target}"), "").parameter("email").as_deref(), expected, "{target}");
+        }
+    }
+
+    #[test]
+    fn escaped_text_has_no_markup_and_only_characters_of_xml() {
+        assert_eq!(escape("<a b=\"c\">&amp;é"), "&lt;a b=&quot;c&quot;&gt;&amp;amp;é");
+        assert_eq!(escape("a\0\x08\t\r\n\x0b\x1f\u{fffe}\u{ffff}b"), "a\t&#13;\nb");
+    }
+
+    #[test]
+    fn value_with_a_line_break_adds_no_field() {
+        let response = Response::empty(StatusCode::FOUND).with(header::LOCATION, "/a\r\nOther: b");
+        assert_eq!(Vec::from_iter(response.0.headers().keys()), [header::X_CONTENT_TYPE_OPTIONS]);
+    }
+}

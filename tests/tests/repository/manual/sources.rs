@@ -4,6 +4,7 @@
 
 use std::{
     cell::OnceCell,
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -22,6 +23,7 @@ pub(crate) struct Source {
     /// Its text.
     pub(crate) text: String,
     parsed: OnceCell<syn::File>,
+    defined: OnceCell<BTreeSet<String>>,
 }
 
 impl Source {
@@ -38,8 +40,7 @@ impl Source {
 
     /// Whether its text has a definition such as `struct NAME`; false only if it defines no such item.
     pub(crate) fn may_define(&self, name: &str) -> bool {
-        let is_defined = |keyword: &&str| self.text.contains(&format!("{keyword} {name}"));
-        ["struct", "enum", "fn", "const"].iter().any(is_defined)
+        self.defined.get_or_init(|| defined_names(&self.text)).contains(name)
     }
 }
 
@@ -76,6 +77,17 @@ impl Sources {
     }
 }
 
+/// The words that follow `struct`, `enum`, `fn` or `const` in lines without indentation, where rustfmt puts a file's items.
+fn defined_names(text: &str) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for line in text.lines().filter(|line| !line.starts_with([' ', '/'])) {
+        let words: Vec<_> = line.split(|character: char| !character.is_alphanumeric() && character != '_').collect();
+        let definitions = words.windows(2).filter(|pair| matches!(pair[0], "struct" | "enum" | "fn" | "const"));
+        names.extend(definitions.map(|pair| pair[1].to_owned()));
+    }
+    names
+}
+
 fn read_folder(package: &str, folder: &Path, sources: &mut Vec<Source>) -> anyhow::Result<()> {
     let entries = fs::read_dir(folder).with_context(|| folder.display().to_string())?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<anyhow::Result<Vec<_>>>()?;
@@ -85,7 +97,13 @@ fn read_folder(package: &str, folder: &Path, sources: &mut Vec<Source>) -> anyho
             read_folder(package, &path, sources)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-            sources.push(Source { package: package.to_owned(), path, text, parsed: OnceCell::new() });
+            sources.push(Source {
+                package: package.to_owned(),
+                path,
+                text,
+                parsed: OnceCell::new(),
+                defined: OnceCell::new(),
+            });
         }
     }
     Ok(())

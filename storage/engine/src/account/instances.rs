@@ -174,9 +174,8 @@ mod tests {
         let store = MemoryStore::new();
         let mut tx = Tx::new(&store, Space { group: GroupId::new(1), generation: 0 });
         let account = AccountRef { id: AccountId::new(1), epoch: Epoch::new(0) };
-        let of = (TenantId::new(0), DomainId::new(0));
         let stamp = UnixMillis::new(1_700_000_000_000);
-        provision::provision(&mut tx, stamp, account, of, Quota::default()).unwrap();
+        provision::provision(&mut tx, stamp, account, TenantId::new(0), DomainId::new(0), Quota::default()).unwrap();
         let mut change = Change::open(&mut tx, stamp, account).unwrap();
         let counters = MailboxCounters { uid_next: Uid::new(u32::MAX - 1), ..MailboxCounters::empty(ModSeq::new(1)) };
         let mut inbox = Mailbox { id: INBOX, counters };

@@ -54,8 +54,7 @@ pub(super) const fn horizon(now: UnixMillis) -> UnixMillis {
 /// The oldest items to delete, one more than a command may delete.
 fn closed_items(change: &Change<'_, '_>) -> Result<Vec<(UnixMillis, u64)>, EngineError> {
     let mut closed = Vec::new();
-    let until = (horizon(change.clock), None);
-    until_now(&change.tx.view(), &change.counters, Line::Closed, until, |at, mut subject| {
+    until_now(&change.tx.view(), &change.counters, Line::Closed, horizon(change.clock), None, |at, mut subject| {
         closed.push((at, subject.u64()?));
         Ok(if closed.len() > RECIPIENTS_PER_COMMAND_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;

@@ -37,8 +37,7 @@ impl Acceptance {
 
     /// Of a command that queues it.
     fn properties(&self) -> Properties<'_> {
-        let is_for_exchange = self.outbound.iter().any(|outbound| outbound.origin == Origin::Elsewhere);
-        let level = if is_for_exchange { Level::SOURCES } else { Level::FIRST };
+        let level = self.outbound.iter().map(|outbound| outbound.origin.level()).fold(Level::FIRST, Level::max);
         Properties::new(level, Messages::of_acceptance(self)).fanning_out(!self.fan_out.is_empty())
     }
 }
@@ -186,6 +185,17 @@ pub enum Origin {
     TlsReport,
     /// A message from any sender for local addresses whose mailbox is on Exchange; it is relayed unchanged.
     Elsewhere,
+}
+
+impl Origin {
+    const fn level(&self) -> Level {
+        match self {
+            Self::Account(_) | Self::Report | Self::Relay(_) | Self::Forward(_) | Self::Local | Self::TlsReport => {
+                Level::FIRST
+            }
+            Self::Elsewhere => Level::SOURCES,
+        }
+    }
 }
 
 /// A worker of the outbound queue: one running gateway process. A UUID generated when it starts.
@@ -399,7 +409,11 @@ impl OutboundCommand {
     pub(crate) fn properties(&self) -> Properties<'_> {
         match self {
             Self::Accept(acceptance) | Self::Report { message: Some(acceptance), .. } => acceptance.properties(),
-            Self::AcceptWithFields(acceptance, _) => Properties { level: Level::SCREENING, ..acceptance.properties() },
+            Self::AcceptWithFields(acceptance, _) => {
+                let properties = acceptance.properties();
+                Properties { level: properties.level.max(Level::SCREENING), ..properties }
+            }
+            Self::Operate { action, .. } => Properties::new(action.level(), Messages::None),
             Self::HoldSender(..) => Properties::new(Level::PROTECTION, Messages::None),
             Self::HoldForwarding(..) => Properties::new(Level::FORWARDING_HOLD, Messages::None),
             Self::Report { message: None, .. }
@@ -409,7 +423,6 @@ impl OutboundCommand {
             | Self::Settle(..)
             | Self::RequeueExpired { .. }
             | Self::Destination { .. }
-            | Self::Operate { .. }
             | Self::Forget => Properties::new(Level::FIRST, Messages::None),
         }
     }
@@ -449,6 +462,14 @@ pub enum Action {
     Fail,
     /// Changes the destination; due at once.
     Reroute(String),
+}
+
+impl Action {
+    const fn level(&self) -> Level {
+        match self {
+            Self::Hold | Self::Release | Self::RetryNow | Self::Cancel | Self::Fail | Self::Reroute(_) => Level::FIRST,
+        }
+    }
 }
 
 /// A recipient that a worker has taken.

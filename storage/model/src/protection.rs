@@ -220,7 +220,16 @@ impl ProtectionCommand {
     /// Whether watchers of the directory are notified.
     #[must_use]
     pub const fn notifies(&self) -> bool {
-        !matches!(self, Self::Count(_) | Self::CountDmarc(..) | Self::TakeDmarcReport(..) | Self::SettleDmarcReport(..))
+        match self {
+            Self::Count(_) | Self::CountDmarc(..) | Self::TakeDmarcReport(..) | Self::SettleDmarcReport(..) => false,
+            Self::Ban(..)
+            | Self::Unban(_)
+            | Self::Suspect(..)
+            | Self::Release(_)
+            | Self::Secure(_)
+            | Self::AddAppPassword(..)
+            | Self::Unsubscribe { .. } => true,
+        }
     }
 }
 

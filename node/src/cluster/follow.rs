@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
-        Answer,
+        StoreError,
         nodes::{Node, NodeState},
-        queries::{self, TypedQuery},
+        queries,
         request::Topic,
     },
     store::{Store, client::StoreClient, remote::RemoteStore},
@@ -46,13 +46,11 @@ impl Follower {
         let mut changes = self.store.watch(Topic::Directory);
         loop {
             changes.mark_unchanged();
-            let TypedQuery { query, unpack } = queries::nodes();
-            match client.look_up(query).await.map(Answer::Directory).map(unpack) {
-                Ok(Ok(nodes)) => self.update(&nodes),
-                Ok(Err(error)) => tracing::error!(
-                %error,
-                                    "unexpected response of the directory group: install one release on all nodes"
-                                ),
+            match client.read_nearby(queries::nodes()).await {
+                Ok(nodes) => self.update(&nodes),
+                Err(error @ StoreError::Internal(_)) => {
+                    tracing::error!(%error, "node list not understood: install one release on all nodes");
+                }
                 Err(error) => tracing::debug!(%error, "node list not read from the directory group"),
             }
             drop(timeout(REFRESH_INTERVAL, changes.changed()).await);

@@ -1,7 +1,7 @@
 //! The [`Store`] interface over the Raft groups and the blob store of this process.
 //!
-//! It is also the boundary of encryption: header fields for a recipient are encrypted here before they are replicated, and
-//! message summaries are decrypted here. Other data reaches the groups in clear text, also some that comes from messages:
+//! Header fields for a recipient are sealed here before they are replicated, and message summaries are opened here. Sealing
+//! compresses; it does not encrypt. Other data reaches the groups in clear text, also some that comes from messages:
 //! subjects and senders of quarantined messages, header fields of outbound messages, and cards of contacts.
 
 use std::{ops::Range, sync::Arc};
@@ -153,7 +153,7 @@ fn seal_prefix(recipient: &mut DeliverTo) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Decrypts summaries. They may have been compressed to a hundredth, so the size of a page is limited again here: rows that
+/// Opens summaries. They may have been compressed to a hundredth, so the size of a page is limited again here: rows that
 /// exceed it are omitted.
 fn open_summaries(answer: &mut Answer, is_page: bool) -> Result<(), StoreError> {
     let Answer::Account(AccountAnswer::Messages(messages)) = answer else { return Ok(()) };

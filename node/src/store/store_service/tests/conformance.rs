@@ -80,7 +80,7 @@ async fn stored_message_can_be_read_in_any_range() {
             assert_eq!(ingested.message_id.as_deref(), Some("<x@y>"), "{name}");
             let uid = appended(store.execute(append(owner, ingested)).await);
             let (email, summary) = email_of(store, owner, uid).await;
-            assert!(summary.is_some_and(|summary| summary.key.get() == 0), "{name}: the summary is decrypted");
+            assert!(summary.is_some_and(|summary| summary.key.get() == 0), "{name}: the summary is opened");
             let content = store.open(owner.place.group, owner.place.account, email).await.expect("open");
             let expected = [b"Received: here\r\n", &text[..]].concat();
             assert_eq!(content.size_bytes(), expected.len() as u64, "{name}");

@@ -192,7 +192,7 @@ impl<'s> Client<'s> {
     /// Runs an LDAP program at a listener; returns its exit status, which is the result code, and its output.
     pub fn ldap(&self, tool: &str, listener: &str, words: &[&str], input: &str) -> anyhow::Result<(i32, String)> {
         let url = format!("{listener}://127.0.0.1:{}", self.server.port(listener));
-        let mut command = script("with", &[tool, "-x", "-H", &url]);
+        let mut command = program(tool, &["-x", "-H", &url]);
         if !self.user.is_empty() {
             command.args(["-D", &self.user, "-w", &self.password]);
         }

@@ -1,7 +1,8 @@
-//! Address books by CardDAV, the company address list, and the automatic set-up of mail programs.
+//! Address books by CardDAV and LDAP, the company address list, and the automatic set-up of mail programs.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod carddav;
 mod cluster;
 mod company;
+mod ldap;
 mod setup;

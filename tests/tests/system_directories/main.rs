@@ -2,5 +2,4 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod contact_programs;
-mod ldap_clients;
 mod sources;

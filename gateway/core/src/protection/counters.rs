@@ -94,7 +94,7 @@ impl Counters {
         is_new
     }
 
-    pub(super) fn reserve(&mut self, counter: &Counter, (limit, gateways): (u64, u64), now: UnixMillis) -> Room {
+    pub(super) fn reserve(&mut self, counter: &Counter, limit: u64, gateways: u64, now: UnixMillis) -> Room {
         let amount = |amounts: &BTreeMap<Counter, u32>| amounts.get(counter).copied().map_or(0, u64::from);
         let sum = self.sum(counter, now);
         let reserved = amount(&self.reserved);

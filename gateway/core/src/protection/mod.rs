@@ -140,7 +140,7 @@ impl Protection {
                 let changed = {
                     let mut state = self.state.lock();
                     let gateways = if state.is_sharing { self.settings.last().gateways() } else { 1 };
-                    match state.counters.reserve(&counter, (limit, gateways), clock::now()) {
+                    match state.counters.reserve(&counter, limit, gateways, clock::now()) {
                         Room::Reserved => return true,
                         Room::LimitReached => return false,
                         Room::Later => state.waiting.entry(counter.clone()).or_default().clone().notified_owned(),

@@ -34,7 +34,7 @@ fn gateways_together_exceed_a_limit_by_a_tenth_at_most() {
         // Each gateway uses all it may between two exchanges, which are spread evenly over the interval.
         for turn in (0..gateways.len()).cycle().take(30 * gateways.len()) {
             for gateway in &mut gateways {
-                while gateway.reserve(&counter, (limit, count), now) == Room::Reserved {
+                while gateway.reserve(&counter, limit, count, now) == Room::Reserved {
                     gateway.add(counter.clone(), now);
                     gateway.release(&counter);
                     used += 1;

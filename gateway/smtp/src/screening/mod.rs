@@ -244,12 +244,7 @@ impl Screening<'_> {
 }
 
 /// The record of a command that a filter has refused.
-pub(crate) fn record_of(
-    verdict: &Verdict,
-    id: String,
-    envelope: &Envelope,
-    (peer, to): (IpAddr, Vec<String>),
-) -> Record {
+pub(crate) fn record_of(verdict: &Verdict, id: String, envelope: &Envelope, peer: IpAddr, to: Vec<String>) -> Record {
     let count = u32::try_from(to.len()).unwrap_or(u32::MAX);
     let decisions = vec![Decision { recipients: to.into_iter().take(20).collect(), count, ..verdict.decision() }];
     Record {

@@ -110,7 +110,7 @@ impl Conversation {
         self.smtp
             .protection
             .as_ref()
-            .inspect(|one| one.record(screening::record_of(&verdict, id, envelope, (self.peer, to))));
+            .inspect(|one| one.record(screening::record_of(&verdict, id, envelope, self.peer, to)));
         Some(reply)
     }
 

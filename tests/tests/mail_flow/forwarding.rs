@@ -7,6 +7,7 @@ use std::{
 
 use securanet_tests::{
     dialogue::Dialogue,
+    imap::found,
     mock_smtp::{Behaviour, MockSmtpServer, ReceivedMessage, Stage},
     real_ports::wait,
     server::{Options, Server, address},
@@ -43,8 +44,7 @@ fn send(server: &Server, from: &str, to: &str, id: &str, header: &str) -> String
 fn inbox(server: &Server, local: &str) -> Vec<String> {
     let mut imap = Dialogue::imap(server.address("imap"), local).unwrap();
     imap.imap_ok("EXAMINE INBOX").unwrap();
-    let found = imap.imap_ok("UID SEARCH ALL").unwrap().join(" ");
-    let uids = found.split_whitespace().filter_map(|word| word.parse().ok());
+    let uids = found(&imap.imap_ok("UID SEARCH ALL").unwrap()).into_iter();
     uids.map(|uid| String::from_utf8_lossy(&imap.fetch_message(uid).unwrap()).into_owned()).collect()
 }
 

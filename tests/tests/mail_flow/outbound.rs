@@ -10,6 +10,7 @@ use std::{
 
 use securanet_tests::{
     dialogue::Dialogue,
+    imap::found,
     mock_smtp::{Behaviour, MockSmtpServer, Stage},
     server::{Options, Server, address},
 };
@@ -84,8 +85,7 @@ fn await_state(server: &Server, id: &str, state: &str) -> Value {
 fn inbox(server: &Server) -> Vec<String> {
     let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
     imap.imap_ok("EXAMINE INBOX").unwrap();
-    let found = imap.imap_ok("UID SEARCH ALL").unwrap().join(" ");
-    let uids = found.split_whitespace().filter_map(|word| word.parse().ok());
+    let uids = found(&imap.imap_ok("UID SEARCH ALL").unwrap()).into_iter();
     uids.map(|uid| String::from_utf8_lossy(&imap.fetch_message(uid).unwrap()).into_owned()).collect()
 }
 

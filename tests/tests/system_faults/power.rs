@@ -21,6 +21,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use securanet_tests::{
     dialogue::Dialogue,
     flag_changes::{Counters, FlagChanges, Flags},
+    imap::found,
     power::{Disk, Loss, NameRule, where_possible},
     random::Random,
     sent_messages::SentMessages,
@@ -218,8 +219,7 @@ impl Known {
         imap.imap_ok("SELECT INBOX")?;
         while !stop.load(Ordering::Relaxed) {
             self.flag_changes.saw(local, Counters::fetch(&mut imap, "INBOX")?);
-            let found = imap.imap_ok("UID SEARCH ALL")?.join(" ");
-            let uids: Vec<u32> = found.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+            let uids = found(&imap.imap_ok("UID SEARCH ALL")?);
             if uids.is_empty() {
                 thread::sleep(Duration::from_millis(10));
                 continue;
@@ -312,8 +312,7 @@ impl Known {
     fn check_work(&self, server: &Server) {
         let mut imap = Dialogue::imap(server.address("imap"), "dan").unwrap();
         let selected = imap.imap_ok(&format!("SELECT {WORK}")).unwrap().join(" ");
-        let found = imap.imap_ok("UID SEARCH ALL").unwrap().join(" ");
-        let found: BTreeSet<u32> = found.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+        let found = BTreeSet::from_iter(found(&imap.imap_ok("UID SEARCH ALL").unwrap()));
         let next = selected.split_once("[UIDNEXT ").and_then(|(_, rest)| rest.split(']').next()?.parse::<u32>().ok());
         let mut work = self.work.lock().unwrap();
         assert!(next.unwrap() > work.greatest, "P3: UIDNEXT is {next:?}, and UID {} was assigned", work.greatest);

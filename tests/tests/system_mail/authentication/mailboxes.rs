@@ -5,6 +5,7 @@ use std::{net::Ipv4Addr, time::Duration};
 use anyhow::{Context, ensure};
 use securanet_tests::{
     dialogue::Dialogue,
+    imap::found,
     messages::{id_of, message, transaction},
     real_ports::wait,
     server::Server,
@@ -31,8 +32,8 @@ pub(crate) fn find(server: &Server, local: &str, message: &str) -> anyhow::Resul
     let mut imap = Dialogue::imap(server.address("imap"), local)?;
     for mailbox in ["INBOX", "Junk", "Spam"] {
         if imap.imap_say(&format!("EXAMINE {mailbox}"))?.1.starts_with("OK") {
-            let found = imap.imap_ok(&format!("UID SEARCH HEADER Message-ID {:?}", id_of(message)))?.concat();
-            if let Some(uid) = found.split(' ').find_map(|word| word.parse().ok()) {
+            let lines = imap.imap_ok(&format!("UID SEARCH HEADER Message-ID {:?}", id_of(message)))?;
+            if let Some(&uid) = found(&lines).first() {
                 return Ok(Some((mailbox, String::from_utf8(imap.fetch_message(uid)?)?)));
             }
         }

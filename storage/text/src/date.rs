@@ -5,7 +5,7 @@
 //! which only numbers are known, like `02/13/22`, is none, unless it begins with the year.
 //!
 //! [`DateTime::parse`] finds a day in whatever a Date field holds. [`strict_unix_millis`] is for text that may be no date
-//! at all. They differ in how they find the parts, and share the names and the calendar.
+//! at all: it reads the same parts, but stops at the first word that is none.
 
 mod strict;
 
@@ -52,7 +52,7 @@ impl DateTime {
     #[must_use]
     pub fn parse(field: &[u8]) -> Option<Self> {
         let mut parts = Parts::default();
-        let mut tokens = Tokens { rest: &field[..field.len().min(FIELD_BYTES_MAX)] };
+        let mut tokens = Tokens::of(field);
         while let Some(token) = tokens.next() {
             match token {
                 Token::Number(number) => parts.number(number, &mut tokens),
@@ -94,6 +94,10 @@ struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
+    fn of(text: &'a [u8]) -> Self {
+        Self { rest: &text[..text.len().min(FIELD_BYTES_MAX)] }
+    }
+
     fn next(&mut self) -> Option<Token<'a>> {
         loop {
             let &first = self.rest.first()?;
@@ -155,6 +159,7 @@ struct Parts<'a> {
     /// Day and year; a year first or second, or in addition a month as number.
     numbers: Vec<Digits<'a>>,
     second_of_day: Option<u32>,
+    has_invalid_time: bool,
     zone_minutes: i16,
 }
 
@@ -164,11 +169,14 @@ impl<'a> Parts<'a> {
             && let Some(minute) = tokens.number_after(b":")
         {
             let second = tokens.number_after(b":").map_or(0, value);
-            let _fraction = tokens.number_after(b".,");
+            // After a comma and a space comes the year.
+            if tokens.rest.get(1).is_some_and(u8::is_ascii_digit) {
+                let _fraction = tokens.number_after(b".,");
+            }
             let hour = value(number);
             let minute = value(minute);
-            let is_valid = hour < 24 && minute < 60 && second <= 60;
-            self.second_of_day = Some(if is_valid { hour * 3600 + minute * 60 + second } else { 0 });
+            self.has_invalid_time = hour >= 24 || minute >= 60 || second > 60;
+            self.second_of_day = Some(if self.has_invalid_time { 0 } else { hour * 3600 + minute * 60 + second });
         } else if self.numbers.len() < 3 {
             self.numbers.push(number);
         }

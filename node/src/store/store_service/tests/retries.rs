@@ -1,23 +1,21 @@
 //! Selection of a store and retries, when some of a gateway's stores fail, hang or are not the leader.
 
 use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
 use securanet_gateway::{
     clock,
-    model::{
-        Answer, EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId,
-        account::AccountRef,
-        content::Ingested,
-        request::{Topic, Totals},
-    },
-    store::{Answered, BoxFuture, Content, ContentSink, Executed, Store, origin::Origin},
+    model::{Execute, Freshness, GroupId, Query, StoreError, TenantId},
+    store::{Answered, BoxFuture, ContentSink, Store, origin::Origin},
 };
+use securanet_test_store::{Call, TestStore};
 use tempfile::TempDir;
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 
 use super::test_store::{RemoteGateway, Served, credentials};
 
@@ -29,101 +27,43 @@ enum Reaction {
     Hang,
 }
 
-/// A store with scripted reactions; the last one is repeated.
+/// A store with scripted reactions; the last one is repeated. It cannot finish any message.
 struct Scripted {
-    script: Mutex<VecDeque<Reaction>>,
-    asked: Mutex<Vec<Instant>>,
-    changes: watch::Sender<u64>,
-    /// Whether it accepts content after the start of a message.
-    accepts_content: bool,
+    store: Arc<TestStore>,
+    asked: Arc<AtomicUsize>,
 }
 
 impl Scripted {
-    fn new(script: impl IntoIterator<Item = Reaction>) -> Arc<Self> {
-        Arc::new(Self::of(script, true))
-    }
-
-    fn of(script: impl IntoIterator<Item = Reaction>, accepts_content: bool) -> Self {
-        Self {
-            script: Mutex::new(script.into_iter().collect()),
-            asked: Mutex::default(),
-            changes: watch::Sender::new(0),
-            accepts_content,
-        }
+    fn new(script: impl IntoIterator<Item = Reaction>) -> Self {
+        let script: Arc<[Reaction]> = script.into_iter().collect();
+        let store = Arc::new(TestStore::new());
+        let asked = Arc::new(AtomicUsize::new(0));
+        let is_request = |call: Call<'_>| matches!(call, Call::Execute(_) | Call::Query(_) | Call::Put);
+        let reactions = script.clone();
+        let count = asked.clone();
+        store.delay(move |call| {
+            let turn = is_request(call).then(|| count.fetch_add(1, Ordering::SeqCst))?;
+            matches!(reactions[turn.min(reactions.len() - 1)], Reaction::Hang).then(hang)
+        });
+        let count = asked.clone();
+        store.fail(move |call| match call {
+            Call::Finish => Some(StoreError::Unavailable("its disk failed".to_owned())),
+            _ if is_request(call) => match &script[count.load(Ordering::SeqCst).min(script.len()) - 1] {
+                Reaction::Fail(error) => Some(error.clone()),
+                Reaction::Reply | Reaction::Hang => None,
+            },
+            _ => None,
+        });
+        Self { store, asked }
     }
 
     fn asked(&self) -> usize {
-        self.asked.lock().expect("asked").len()
-    }
-
-    async fn act(&self) -> Result<(), StoreError> {
-        self.asked.lock().expect("asked").push(Instant::now());
-        let next = {
-            let mut script = self.script.lock().expect("script");
-            let next = script.front().cloned().expect("something to do");
-            if script.len() > 1 {
-                script.pop_front();
-            }
-            next
-        };
-        match next {
-            Reaction::Reply => Ok(()),
-            Reaction::Fail(error) => Err(error),
-            Reaction::Hang => std::future::pending().await,
-        }
+        self.asked.load(Ordering::SeqCst)
     }
 }
 
-impl Store for Scripted {
-    fn execute(&self, _: Execute) -> BoxFuture<'_, Result<Executed, StoreError>> {
-        Box::pin(async { self.act().await.map(|()| Executed { replies: Vec::new(), index: 7 }) })
-    }
-
-    fn query(&self, _: GroupId, _: Query, _: Freshness) -> BoxFuture<'_, Result<Answered, StoreError>> {
-        Box::pin(async move {
-            self.act().await?;
-            Ok(Answered { answer: Answer::Totals(Totals::default()), index: 0 })
-        })
-    }
-
-    fn watch(&self, _: Topic) -> watch::Receiver<u64> {
-        self.changes.subscribe()
-    }
-
-    fn put(&self, _: TenantId, _: Vec<u8>, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        Box::pin(async {
-            self.act()
-                .await
-                .map(|()| Box::new(LostMessage { accepts_content: self.accepts_content }) as Box<dyn ContentSink>)
-        })
-    }
-
-    fn open(&self, _: GroupId, _: AccountRef, _: EmailId) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn open_outbound(&self, _: GroupId, _: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
-        Box::pin(async { Err(StoreError::NotFound) })
-    }
-
-    fn accepting(&self) -> Result<(), StoreError> {
-        Ok(())
-    }
-}
-
-/// A message that cannot be finished, or whose content is not even accepted.
-struct LostMessage {
-    accepts_content: bool,
-}
-
-impl ContentSink for LostMessage {
-    fn write<'a>(&'a mut self, _: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(async { if self.accepts_content { Ok(()) } else { std::future::pending().await } })
-    }
-
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Ingested, StoreError>> {
-        Box::pin(async { Err(StoreError::Unavailable("its disk failed".to_owned())) })
-    }
+fn hang() -> BoxFuture<'static, ()> {
+    Box::pin(std::future::pending())
 }
 
 /// Stores named a, b, ... and a gateway with connections to all of them.
@@ -134,11 +74,11 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn of(stores: &[&Arc<Scripted>]) -> Self {
+    async fn of(stores: &[&Scripted]) -> Self {
         let folder = tempfile::tempdir().expect("folder");
         let mut served = Vec::new();
         for (store, name) in stores.iter().zip(["a", "b", "c"]) {
-            served.push(Served::start("127.0.0.1:0", credentials(folder.path(), name), (*store).clone()).await);
+            served.push(Served::start("127.0.0.1:0", credentials(folder.path(), name), store.store.clone()).await);
         }
         let addresses: Vec<_> = served.iter().map(|served| served.address.to_string()).collect();
         let gateway = RemoteGateway::new(credentials(folder.path(), "gateway"), &addresses).reached().await;
@@ -203,7 +143,9 @@ async fn message_goes_to_store_of_own_site_unless_it_is_busy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn message_transfer_respects_flow_control() {
     static PIECE: [u8; 32 << 10] = [7; 32 << 10];
-    let cluster = Cluster::of(&[&Arc::new(Scripted::of([Reaction::Reply], false))]).await;
+    let a = Scripted::new([Reaction::Reply]);
+    a.store.delay(|call| matches!(call, Call::Write { .. }).then(hang));
+    let cluster = Cluster::of(&[&a]).await;
     let mut sink = cluster.put().await.expect("it begins");
     let mut written = 0;
     while let Ok(wrote) = tokio::time::timeout(Duration::from_secs(1), sink.write(&PIECE)).await {

@@ -1,6 +1,6 @@
 //! Tests the checks that follow a run under load: changes that no client has made must be detected.
 
-use std::{thread::sleep, time::Duration};
+use std::time::Duration;
 
 use securanet_tests::{
     cluster::{
@@ -10,6 +10,7 @@ use securanet_tests::{
         sites::{Place, Plan, Sites},
     },
     dialogue::Dialogue,
+    probes::wait_until,
     real_ports::wait,
     server::address,
 };
@@ -29,7 +30,11 @@ fn checks_detect_lost_duplicated_changed_and_refused_mail() {
     let sites = Sites::start(&plan).unwrap();
     let workload = Workload::new(&sites, &accounts, sink);
     let strength = Strength { senders: 2, submitters: 1, pause_millis: 60 };
-    let ((), known) = workload.load(strength, 1, || sleep(Duration::from_secs(3)));
+    let ((), known) = workload.load(strength, 1, || {
+        wait_until("each kind of client has stored enough", || {
+            workload.sent.counts().0 > 60 && workload.submitted.counts().0 > 20 && workload.appended.counts().0 > 3
+        });
+    });
     let outcome = check(&workload, known, PATIENCE).unwrap();
     assert!(outcome.sent.0 > 10 && outcome.submitted.0 > 3 && outcome.appended.0 > 3, "{outcome:?}");
     assert!(outcome.stayed == 1 && outcome.bodies > 10, "{outcome:?}");

@@ -134,7 +134,7 @@ fn trace_finds_mail_that_was_delivered_at_once() {
 
 #[test]
 fn rfc_4865_held_mail_is_released_on_time_after_a_crash() {
-    let mut server = Server::start(&["ann", "bob"]).unwrap();
+    let mut server = Server::start(&["ann", "bob", "carl"]).unwrap();
     let bob = address("bob");
     let began = Instant::now();
     submit(&server, &bob, "HOLDFOR=8", "");
@@ -147,6 +147,8 @@ fn rfc_4865_held_mail_is_released_on_time_after_a_crash() {
     }
     wait_for(&server, "bob", 1);
     assert!(began.elapsed() >= Duration::from_secs(8));
-    std::thread::sleep(Duration::from_secs(3));
+    // A second copy or a report would be due before this message.
+    submit(&server, &address("carl"), "HOLDFOR=1", "");
+    wait_for(&server, "carl", 1);
     assert_eq!((inbox(&server, "bob").len(), inbox(&server, "ann").len()), (1, 0), "delivered once, without a report");
 }

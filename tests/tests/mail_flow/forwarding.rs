@@ -9,14 +9,13 @@ use securanet_tests::{
     dialogue::Dialogue,
     imap::found,
     mock_smtp::{Behaviour, MockSmtpServer, ReceivedMessage, Stage},
+    probes::wait_until,
     real_ports::wait,
     server::{Options, Server, address},
 };
 
 /// Longer than any step takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// Time in which an unwanted message would have arrived.
-const QUIET: Duration = Duration::from_secs(2);
 const STRANGER: &str = "joe@mock.example";
 
 /// A server with the accounts ann, bob and the list owner olga that sends mail for mock.example to this test server.
@@ -46,6 +45,11 @@ fn inbox(server: &Server, local: &str) -> Vec<String> {
     imap.imap_ok("EXAMINE INBOX").unwrap();
     let uids = found(&imap.imap_ok("UID SEARCH ALL").unwrap()).into_iter();
     uids.map(|uid| String::from_utf8_lossy(&imap.fetch_message(uid).unwrap()).into_owned()).collect()
+}
+
+/// Waits until nothing is left that could still be sent.
+fn await_empty_queue(server: &Server) {
+    wait_until("the queue is empty", || server.command("queue list --json").unwrap().trim() == "[]");
 }
 
 fn await_inbox(server: &Server, local: &str, count: usize) -> Vec<String> {
@@ -140,7 +144,7 @@ fn refused_forwarded_mail_bounces_to_the_sender() {
         assert!(start.elapsed() < PATIENCE, "{}", server.log());
         sleep(Duration::from_millis(50));
     }
-    sleep(QUIET);
+    await_empty_queue(&server);
     assert_eq!((remote.transactions(), remote.received().len()), (before + 1, 1));
 }
 
@@ -155,7 +159,7 @@ fn rfc_5321_3_9_2_bounces_of_a_list_go_to_its_owner() {
     assert!(copy.starts_with("Return-Path: <olga@test.example>\r\nDelivered-To: all@test.example\r\n"), "{copy}");
     let bounce = await_inbox(&server, "olga", 1).remove(0);
     assert!(bounce.contains("Final-Recipient: rfc822; far@mock.example"), "{bounce}");
-    sleep(QUIET);
+    await_empty_queue(&server);
     assert_eq!(remote.transactions(), 1, "the original sender gets no bounce");
 }
 
@@ -180,7 +184,7 @@ fn forwarding_loop_between_two_servers_ends() {
         let reply = smtp.send_data(message.text.as_bytes()).unwrap();
         assert!(reply.starts_with(answer), "{to}: {reply}");
     }
-    sleep(QUIET);
+    await_empty_queue(&server);
     assert_eq!(
         (remote.received().len(), inbox(&server, "ann").len()),
         (2, 2),

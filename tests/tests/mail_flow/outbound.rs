@@ -12,6 +12,7 @@ use securanet_tests::{
     dialogue::Dialogue,
     imap::found,
     mock_smtp::{Behaviour, MockSmtpServer, Stage},
+    probes::wait_until,
     server::{Options, Server, address},
 };
 use serde_json::Value;
@@ -87,6 +88,13 @@ fn inbox(server: &Server) -> Vec<String> {
     imap.imap_ok("EXAMINE INBOX").unwrap();
     let uids = found(&imap.imap_ok("UID SEARCH ALL").unwrap()).into_iter();
     uids.map(|uid| String::from_utf8_lossy(&imap.fetch_message(uid).unwrap()).into_owned()).collect()
+}
+
+/// The number of messages that reach ann before the bounce of one more message, which the remote server must refuse.
+fn bounces_before_a_later_one(server: &Server) -> usize {
+    submit(server, "later", &["last@mock.example"]);
+    wait_until("the later bounce", || inbox(server).iter().any(|bounce| bounce.contains("rfc822; last@mock.example")));
+    inbox(server).len() - 1
 }
 
 fn await_inbox(server: &Server, count: usize) -> Vec<String> {
@@ -170,8 +178,9 @@ fn p7_deferred_mail_is_retried_four_times_and_bounces_once() {
     for part in ["Return-Path: <>", "Auto-Submitted: auto-replied", "Action: failed", "mailbox is busy, come again"] {
         assert!(bounce.contains(part), "no {part:?} in:\n{bounce}");
     }
-    sleep(Duration::from_secs(3));
-    assert_eq!((inbox(&server).len(), remote.transactions()), (1, 5));
+    assert_eq!((queue(&server, &[]).len(), remote.transactions()), (0, 5));
+    remote.set_behaviour(|_| Behaviour::Reply(Stage::Rcpt, "550 5.1.1 no such person here"));
+    assert_eq!((bounces_before_a_later_one(&server), remote.transactions()), (1, 6));
 }
 
 #[test]
@@ -186,8 +195,7 @@ fn p7_refused_mail_bounces_at_once_with_the_remote_reply() {
     );
     let recipient = await_state(&server, &id, "failed");
     assert_eq!((&recipient["attempts"], &recipient["history"][0]["outcome"]), (&1.into(), &"refused".into()));
-    sleep(Duration::from_secs(2));
-    assert_eq!(inbox(&server).len(), 1);
+    assert_eq!(bounces_before_a_later_one(&server), 1);
 }
 
 #[test]
@@ -242,8 +250,11 @@ fn rfc_1047_connection_closed_after_the_final_dot_is_reported_as_uncertain() {
         assert!(start.elapsed() < PATIENCE, "{:#}", trace(&server, &id));
         sleep(Duration::from_millis(100));
     }
-    sleep(Duration::from_secs(5));
-    assert_eq!(remote.received().len(), 1, "it is not sent again within ten minutes");
+    // A later message is due at once, so a retry that is due too early is sent no later.
+    remote.set_behaviour(|_| Behaviour::Accept);
+    let later = submit(&server, "later", &["carl@mock.example"]);
+    await_state(&server, &later, "delivered");
+    assert_eq!(remote.received().len(), 2, "it is not sent again within ten minutes");
     let recipient = await_state(&server, &id, "waiting");
     let waits =
         recipient["due_unix_millis"].as_u64().unwrap() - trace(&server, &id)["queued_unix_millis"].as_u64().unwrap();

@@ -102,8 +102,8 @@ fn upgrade_under_load(order: [&str; 4], then: impl FnOnce(&Sites)) {
     let strength = Strength { senders: 1, submitters: 1, pause_millis: 100 };
     let ((), known) = workload.load(strength, plan.seed, || {
         upgrade(&sites, &order);
-        // Some time for the load to use the new level.
-        sleep(Duration::from_secs(2));
+        let before = workload.sent.counts().0;
+        wait_until("the load has used the new level", || workload.sent.counts().0 >= before + 40);
     });
     let outcome = check(&workload, known, PATIENCE).unwrap();
     println!("{outcome:?}");

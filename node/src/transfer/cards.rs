@@ -35,7 +35,12 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<String>> {
     ensure!(open.metadata()?.len() <= FILE_BYTES_MAX, too_large());
     open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).with_context(place)?;
     ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, too_large());
-    let files::Cards { cards, notes } = files::read(&bytes).with_context(place)?;
+    parse(&place(), &bytes)
+}
+
+/// The cards in the bytes of a file with this name; prints what is left out.
+pub(crate) fn parse(name: &str, bytes: &[u8]) -> anyhow::Result<Vec<String>> {
+    let files::Cards { cards, notes } = files::read(bytes).with_context(|| name.to_owned())?;
     print_some(&notes, "note: ");
     Ok(cards)
 }

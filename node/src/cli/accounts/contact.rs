@@ -53,6 +53,9 @@ pub(crate) enum Contact {
         /// Format of the output.
         #[arg(long, default_value = "table", ignore_case = true)]
         format: ContactFormat,
+        /// Print JSON.
+        #[arg(long, conflicts_with = "format")]
+        json: bool,
     },
     /// Remove an external contact.
     Remove {
@@ -131,7 +134,15 @@ pub(crate) async fn run(api: &AdminApi, action: Contact) -> anyhow::Result<()> {
         Contact::Import { file, account: Some(account), .. } => {
             store(api, &book_path(&account, DEFAULT_BOOK), json!({}), read(&file)?).await
         }
-        Contact::List { search, format } => list(api, &search.unwrap_or_default(), format).await,
+        Contact::List { search, format, json } => {
+            let rows = find(api, &search.unwrap_or_default()).await?;
+            if json {
+                println!("{}", serde_json::to_string_pretty(&rows)?);
+            } else {
+                print_list(rows, format);
+            }
+            Ok(())
+        }
         Contact::Remove { contact } => {
             api.json(Method::DELETE, &format!("{COMPANY}/{}", escape(&contact)), None).await?;
             say!("contact {contact} removed");
@@ -167,7 +178,7 @@ fn new_card(address: &str, name: Option<String>, details: ContactDetails) -> any
     Ok(contact.named().to_vcard("new"))
 }
 
-async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Result<()> {
+async fn find(api: &AdminApi, search: &str) -> anyhow::Result<Vec<Value>> {
     let mut rows: Vec<Value> = Vec::new();
     loop {
         let after = rows.last().map(|row| format!("&after={}", escape(&text(&row["id"])))).unwrap_or_default();
@@ -178,6 +189,10 @@ async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Re
         rows.extend(page);
     }
     rows.sort_by_cached_key(|row| contacts::fold(row["name"].as_str().unwrap_or_default()));
+    Ok(rows)
+}
+
+fn print_list(mut rows: Vec<Value>, format: ContactFormat) {
     let cards = rows.iter().filter_map(|row| row["vcard"].as_str());
     let fields = cards.clone().filter_map(|card| Some(VCard::parse(card).ok()?.contact()));
     match format {
@@ -193,5 +208,4 @@ async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Re
             );
         }
     }
-    Ok(())
 }

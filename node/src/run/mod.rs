@@ -118,7 +118,7 @@ async fn start(
         node = Arc::new(WithGateway::new(node, defence, &config, client.clone()));
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
-    let admin = admin(&config, books, sources, node.clone(), &shutdown, &mut tasks).await?;
+    let admin = admin(&config, books, sources, node.clone(), &shutdown, &mut tasks)?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
@@ -174,7 +174,7 @@ fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
     })
 }
 
-async fn admin(
+fn admin(
     config: &Config,
     books: Arc<AddressBooks>,
     sources: Sources,
@@ -183,8 +183,7 @@ async fn admin(
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<SocketAddr> {
     let token = admin_token(&config.token_file())?;
-    let socket = tokio::net::TcpListener::bind(config.admin.address)
-        .await
+    let socket = securanet_gateway::listener::socket::listen(config.admin.address)
         .with_context(|| format!("cannot listen on admin.address {}: choose another one", config.admin.address))?;
     let address = socket.local_addr()?;
     let names = config.admin.hosts.iter().chain([&config.hostname]).map(DomainName::as_str);

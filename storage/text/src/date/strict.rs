@@ -49,12 +49,16 @@ impl<'a> Found<'a> {
         match token {
             Token::Number(_) if has_time && self.parts.date().is_some() => return false,
             Token::Number(number) => self.number(number, tokens),
-            Token::Word(word) => return self.word(word),
+            Token::Word(word) => {
+                // The dot of an abbreviation. Between numbers it leaves open which one is the day.
+                tokens.rest = tokens.rest.strip_prefix(b".").unwrap_or(tokens.rest);
+                return self.word(word);
+            }
             Token::Symbol(sign @ (b'+' | b'-')) if has_time => {
                 self.parts.zone(sign, tokens);
                 self.has_zone = true;
             }
-            Token::Symbol(symbol) => return b",-/.".contains(&symbol),
+            Token::Symbol(symbol) => return b",-/".contains(&symbol),
         }
         true
     }
@@ -128,7 +132,7 @@ mod tests {
             "2024-01-02T04:04:05.123+01:00",
             "2024-01-02T03:04:05Z",
             "02-Jan-2024 03:04:05 +0000",
-            "Tue Jan 2 03:04:05, 2024",
+            "Tue. Jan. 2 03:04:05, 2024",
             "Tue Jan 2 03:04:05 2024 17",
             "Tue, 2 Jan 2024 04:04:05 +0100 EET",
         ] {

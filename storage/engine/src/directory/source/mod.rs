@@ -18,7 +18,10 @@ use securanet_model::{
     source::{MailSender, SourceAnswer, SourceCommand, SourceName, SourceQuery, SyncChange},
 };
 
-pub(super) use self::links::{cache_verifier, forget_account, link_of, receives_mail};
+pub(super) use self::{
+    links::{cache_verifier, forget_account, link_of, receives_mail},
+    local::aliases_of,
+};
 use super::{Failure, Outcome, accounts, addresses};
 use crate::{
     EngineError,

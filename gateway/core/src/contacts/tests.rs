@@ -98,3 +98,17 @@ async fn copy_follows_pages_deletions_and_a_recovery() {
     books.change(owner, DEFAULT_BOOK, BookCommand::Delete).await.unwrap();
     assert_eq!(open().await.0, 0);
 }
+
+#[test]
+fn letters_that_unicode_does_not_decompose_are_folded() {
+    for (text, expected) in [
+        ("Péter STRAẞE Maß", "peter strasse mass"),
+        ("Łukasz Wałęsa", "lukasz walesa"),
+        ("Søren ØSTERGÅRD Ǿ", "soren ostergard o"),
+        ("Đorđe Guðrún Þór", "dorde gudrun thor"),
+        ("Ħamrun Işık Æsa Lebœuf", "hamrun isik aesa leboeuf"),
+        ("Σωκράτης 李", "σωκρατησ 李"),
+    ] {
+        assert_eq!(fold(text), expected);
+    }
+}

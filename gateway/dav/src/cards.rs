@@ -1,5 +1,7 @@
 //! GET, PUT and DELETE of a card, and the forms in which a client can request one.
 
+use std::cmp::Reverse;
+
 use securanet_gateway::{
     contacts::{
         BookError, from_hex, hex,
@@ -29,10 +31,9 @@ fn tags_in(field: &str) -> Vec<CardTag> {
     field.split(',').filter_map(|tag| Some(CardTag(from_hex(tag.trim().trim_matches('"'))?.try_into().ok()?))).collect()
 }
 
-/// The form in which cards are requested (RFC 6352 10.4). By default they are returned as they were stored.
-#[derive(Default)]
+/// The form in which cards are requested (RFC 6352 10.4). A request that names no version gets vCard 3.
 pub(crate) struct AddressData {
-    version: Option<Version>,
+    version: Version,
     /// Only these properties, each with whether its value is wanted; empty: all.
     properties: Vec<(String, bool)>,
 }
@@ -48,36 +49,64 @@ impl AddressData {
             return Err(unsupported());
         }
         let version =
-            element.attribute("version").map(|version| Version::parse(version).ok_or_else(unsupported)).transpose()?;
+            element.attribute("version").map_or(Some(Version::Three), Version::parse).ok_or_else(unsupported)?;
         let property =
             |prop: &Element| Some((prop.attribute("name")?.to_owned(), prop.attribute("novalue") != Some("yes")));
         Ok(Self { version, properties: element.all(CARDDAV, "prop").filter_map(property).collect() })
     }
 
-    /// From the field `Accept`; the first version in it counts.
+    /// From the field `Accept` (RFC 9110 12.5.1): the highest weight counts, then a named version, then the order.
     fn accepted(field: &str) -> Self {
-        let versions = field.split([',', ';']).filter_map(|parameter| parameter.trim().strip_prefix("version="));
-        Self {
-            version: versions.filter_map(|version| Version::parse(version.trim_matches('"'))).next(),
-            ..Self::default()
-        }
+        let offers = field.to_ascii_lowercase();
+        let best =
+            offers.split(',').filter_map(offer).min_by_key(|(weight, named)| (Reverse(*weight), named.is_none()));
+        Self { version: best.and_then(|(_, named)| named).unwrap_or(Version::Three), properties: Vec::new() }
     }
 
+    /// A whole card of the requested version is returned as it was stored.
     pub(crate) fn apply(&self, text: String) -> String {
-        if self.version.is_none() && self.properties.is_empty() {
+        if self.properties.is_empty() && stated_version(&text) == Some(self.version) {
             return text;
         }
         let Ok(mut card) = VCard::parse(&text) else { return text };
-        let version = self.version.or(card.version()).unwrap_or(Version::Three);
         if self.properties.is_empty() {
-            return if card.version() == Some(version) { text } else { card.into_text(version) };
+            return if card.version() == Some(self.version) { text } else { card.into_text(self.version) };
+        }
+        // First, so that the names in the request are those of its version.
+        if card.version() != Some(self.version) {
+            let converted = card.into_text(self.version);
+            let Ok(parsed) = VCard::parse(&converted) else { return converted };
+            card = parsed;
         }
         card.retain(|property| self.properties.iter().any(|(name, _)| property.is_named(name)));
         card.clear_values(|property| {
             self.properties.iter().any(|(name, has_value)| !has_value && property.is_named(name))
         });
-        card.into_text(version)
+        card.into_text(self.version)
     }
+}
+
+/// The weight in thousandths and the version of a media range in lower case, if a card can satisfy it.
+fn offer(range: &str) -> Option<(u16, Option<Version>)> {
+    let mut parts = range.split(';').map(str::trim);
+    if !["text/vcard", "text/x-vcard", "text/directory", "text/*", "*/*"].contains(&parts.next()?) {
+        return None;
+    }
+    let mut weight = 1000;
+    let mut version = None;
+    for (name, value) in parts.filter_map(|parameter| parameter.split_once('=')) {
+        match name.trim() {
+            "version" => version = Some(Version::parse(value.trim().trim_matches('"'))?),
+            "q" if !value.starts_with('1') => weight = format!("{:0<3.3}", value.strip_prefix("0.")?).parse().ok()?,
+            _ => {}
+        }
+    }
+    (weight > 0).then_some((weight, version))
+}
+
+/// The version in the usual place, which saves parsing most cards.
+fn stated_version(text: &str) -> Option<Version> {
+    Version::parse(text.lines().nth(1)?.strip_prefix("VERSION:")?)
 }
 
 pub(crate) async fn get(

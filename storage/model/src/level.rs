@@ -62,6 +62,8 @@ impl Level {
     pub const FORWARDING_HOLD: Self = Self::SEVENTH;
     /// Policies for findings of clamd that are not malware.
     pub const SIGNATURE_CLASSES: Self = Self::SEVENTH;
+    /// Changes of one member of a list.
+    pub const LIST_MEMBERS: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

@@ -49,6 +49,8 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(lists::show, Timed),
     operation!(lists::put, Timed),
     operation!(lists::remove, Timed),
+    operation!(lists::add_member, Timed),
+    operation!(lists::remove_member, Timed),
     operation!(grants::list, Timed),
     operation!(grants::add, Timed),
     operation!(grants::remove, Timed),

@@ -71,6 +71,7 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         | C::DeleteAlias { .. }
         | C::PutList(_)
         | C::PutListAnywhere(_)
+        | C::SetListMember { .. }
         | C::DeleteList { .. }
         | C::SetPolicy { .. }
         | C::GrantSending(_)

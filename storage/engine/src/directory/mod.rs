@@ -145,6 +145,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::DeleteAlias { address } => aliases::delete(tx, address),
         C::PutList(list) => lists::put(tx, list, AllowedTargets::Local),
         C::PutListAnywhere(list) => lists::put(tx, list, AllowedTargets::Any),
+        C::SetListMember { list, member, is_member } => lists::set_member(tx, list, member, *is_member),
         C::DeleteList { address } => lists::delete(tx, address),
         C::SetPolicy { key, scope, value } => policies::set(tx, key, *scope, value.as_deref()),
         C::GrantSending(grant) => grants::add(tx, grant),

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::quota::{QuotaArgs, quota};
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, items, print_table, read_password, say, text, time},
+    terminal::{format_times, items, print_json, print_rows, print_table, read_password, say, text, time},
 };
 
 /// Actions on accounts.
@@ -42,11 +42,17 @@ pub(crate) enum Account {
         /// Only accounts of this domain.
         #[arg(long)]
         domain: Option<String>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Show an account, its quota and its usage.
     Show {
         /// Address of the account.
         address: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Suspend an account: logins and incoming mail are refused.
     Suspend {
@@ -113,7 +119,7 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             let made = api.json(Method::POST, "/v1/accounts", Some(new)).await?;
             say!("account {} added", text(&made["address"]));
         }
-        Account::List { domain } => {
+        Account::List { domain, json } => {
             let filter = domain.map(|domain| format!("?domain={}", escape(&domain))).unwrap_or_default();
             let columns = [
                 ("address", "address"),
@@ -123,9 +129,10 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
                 ("messages max", "quota.messages_max"),
                 ("shard", "group"),
             ];
-            print_table(&columns, &api.rows(&format!("/v1/accounts{filter}")).await?);
+            print_rows(&columns, api.rows(&format!("/v1/accounts{filter}")).await?, json);
         }
-        Account::Show { address } => {
+        Account::Show { address, json: true } => print_json(&api.get(&account_path(&address)).await?),
+        Account::Show { address, json: false } => {
             let columns = [
                 ("address", "address"),
                 ("name", "display_name"),

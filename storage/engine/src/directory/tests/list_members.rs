@@ -1,6 +1,6 @@
 //! Changes of one member of a list.
 
-use securanet_model::{Level, record};
+use securanet_model::{level::Level, record};
 
 use super::*;
 

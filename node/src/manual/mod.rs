@@ -27,6 +27,7 @@ page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");
 page!(enrolment, "enrolment.md");
+page!(upgrading, "upgrading.md");
 page!(backup, "backup.md");
 page!(migration, "migration.md");
 page!(monitoring, "monitoring.md");

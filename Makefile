@@ -24,7 +24,7 @@ TEST_PACKAGES := curl swaks libnet-ssleay-perl isync fetchmail mutt strace libpy
 # dpkg-shlibdeps and strip.
 PACKAGE_PACKAGES := dpkg-dev binutils
 # The tree in which the package is installed, the engine that runs the image, and the tools of tests/rivals/kubernetes.
-SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv
+SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv skopeo
 
 .PHONY: help demo sites release test test-system bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint lint-scripts docs build rocksdb build-deps test-deps system-test-deps
 

@@ -15,6 +15,7 @@ pub mod filters;
 pub mod flag_changes;
 pub mod growth;
 pub mod imap;
+pub mod kubernetes;
 pub mod link;
 pub mod messages;
 pub mod mock_dns;

@@ -20,7 +20,7 @@ pub const HOSTNAME: &str = "mail.test.example";
 
 /// The folder of `kubectl`, `kubernetes-validate` and `python`.
 pub fn tools() -> PathBuf {
-    must(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/rivals/kubernetes")), "").unwrap().trim().into()
+    must(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/rivals/kubernetes/validator")), "").unwrap().trim().into()
 }
 
 /// Runs `configure` with these further options.

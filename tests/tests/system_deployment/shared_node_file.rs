@@ -24,7 +24,7 @@ use securanet_tests::{
 };
 
 /// Set in the process that runs in namespaces of its own: the folder of the test.
-const INSIDE: &str = "SECURANET_PODS_TEST";
+const INSIDE: &str = "SECURANET_SHARED_FILE_TEST";
 /// An absolute name: without the dot, search domains would be tried first.
 const STORE: &str = "store-0.stores.test.:2600";
 /// Time for each response of the DNS server: longer than nodes wait for a connection.
@@ -40,7 +40,7 @@ fn gateways_share_a_read_only_file_and_reach_a_store_by_slow_dns() {
     if let Some(folder) = env::var_os(INSIDE) {
         return restart::run_body(|| share_a_file(Path::new(&folder)).unwrap());
     }
-    let folder = tempfile::Builder::new().prefix("securanet-pods-").tempdir().unwrap();
+    let folder = tempfile::Builder::new().prefix("securanet-shared-file-").tempdir().unwrap();
     run_again(INSIDE, folder.path()).unwrap();
 }
 

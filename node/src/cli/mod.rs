@@ -283,7 +283,7 @@ pub(crate) enum Command {
     },
     /// Show what the checks did with a message and its outbound delivery history, or with `--to` where a message was stored.
     Trace {
-        /// Message-ID, with or without angle brackets, or the id that logs and bounces show.
+        /// Message-ID, with or without angle brackets, or the id that the 250 reply, logs and bounces show.
         message_id: String,
         /// Search the mailboxes that this address delivers to, instead of the outbound queue.
         #[arg(long, value_name = "ADDRESS")]

@@ -1,5 +1,7 @@
 //! Data that only the node has: status, readiness, metrics and the scrub.
 
+use std::collections::BTreeMap;
+
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{GroupId, ReplicaId, StoreError},
@@ -8,7 +10,7 @@ use securanet_gateway::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Problem, compromise, sources};
+use crate::{Api, ApiError, GatewayProfile, Problem, compromise, sources};
 
 /// Interface to the node that serves the API.
 pub trait Node: Send + Sync + 'static {
@@ -28,6 +30,10 @@ pub trait Node: Send + Sync + 'static {
     fn votes_of(&self, replica: ReplicaId) -> BoxFuture<'_, Result<Vec<u32>, String>>;
     /// Transfers leadership of a group from this node to another replica, and waits until that replica leads.
     fn hand_over(&self, group: GroupId, to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>>;
+    /// The gateways that are connected to this store, by name; the error names one whose profile is invalid.
+    fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
+        Ok(BTreeMap::new())
+    }
 }
 
 /// Status of a node.

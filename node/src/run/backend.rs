@@ -90,6 +90,7 @@ impl Backend {
         tasks.spawn(renewal::maintain(files, credentials, signer, shutdown.clone()));
         let stores = if cluster.stores.is_empty() { node_list.stores() } else { cluster.stores.clone() };
         let (store, keeper) = RemoteStore::new(&link, &stores).context("cluster.stores")?;
+        crate::status::gateway_profile::send(config, &store);
         let peers = Arc::new(LinkPeers::new(cluster.site.clone(), node_list.clone()));
         peers.set_link(link.clone());
         let homes = Arc::new(Homes::new(cluster.site.clone()));

@@ -106,6 +106,9 @@ async fn start(
     backend.list_local_accounts(&books, &shutdown, &mut tasks);
     let sources = sources::sources(&config, &books, &shutdown, &mut tasks);
     backend.maintain_quarantine(&shutdown, &mut tasks);
+    if config.is_store() {
+        tasks.spawn(securanet_admin::log_postmaster_changes(client.clone(), shutdown.clone()));
+    }
     let mut node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     if config.is_gateway() {
         let defence = Defence::start(&config, &client, &shutdown, &mut tasks)?;

@@ -1,9 +1,9 @@
 //! The admin API's view of a node that is a store: status, readiness, scrub and metrics.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{Node, NodeStatus, ScrubReport};
+use securanet_admin::{GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{GroupId, ReplicaId, StoreError},
@@ -11,7 +11,7 @@ use securanet_gateway::{
 };
 use securanet_raft::{Groups, Stores};
 
-use super::{readiness::StoreReadiness, survey::Survey};
+use super::{gateway_profile, readiness::StoreReadiness, survey::Survey};
 use crate::store::{blob_maintenance::BlobMaintenance, disk::DiskWatch};
 
 /// This node, for the admin API.
@@ -107,6 +107,10 @@ impl Node for StoreNode {
 
     fn hand_over(&self, group: GroupId, to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.groups.transfer_leader(group, to))
+    }
+
+    fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
+        gateway_profile::received(&self.survey.reporter.admission)
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -4,8 +4,12 @@
 
 mod acceptance;
 mod bootstrap;
+mod folder;
 mod gateways;
 mod installation;
+mod ip_versions;
 mod manifests;
+mod page;
+mod procedures;
 mod restarts;
 mod volumes;

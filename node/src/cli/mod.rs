@@ -318,9 +318,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         target: Target,
     },
-    /// Import a Maildir with its subfolders, an mbox file, or an account of another server. Safe to repeat.
+    /// Import a Maildir with its subfolders, its tar archive, an mbox file, or an account of another server. Safe to repeat.
     Import(Import),
-    /// Export an account to a Maildir. Safe to repeat after an interruption.
+    /// Export an account to a Maildir, or as a tar archive to standard output. Safe to repeat after an interruption.
     Export(Export),
     /// Submit a message from standard input, as Postfix's sendmail does.
     Sendmail(Sendmail),

@@ -13,6 +13,7 @@ macro_rules! page {
 // For operators.
 page!(install, "install.md");
 page!(first_domain, "first_domain.md");
+page!(daily_tasks, "daily_tasks.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(authentication, "authentication.md");
@@ -37,6 +38,7 @@ page!(sizing, "sizing.md");
 page!(benchmarks, "benchmarks.md");
 
 // Reference.
+page!(admin_api, "admin_api.md");
 page!(configuration, "configuration.md");
 page!(policies, "policies.md");
 page!(limits, "limits.md");

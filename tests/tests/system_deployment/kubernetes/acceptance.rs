@@ -5,13 +5,13 @@ use std::{env, fs, os::unix::fs::PermissionsExt, path::Path};
 use anyhow::{Context, ensure};
 use securanet_tests::{
     kubernetes::{
-        self, Kubernetes, Pod, kubectl,
+        self, Kubernetes, Pod,
         manifests::{SHIPPED, list},
     },
     server::must,
 };
 
-use super::installation::Installation;
+use super::{installation::Installation, page};
 
 #[test]
 fn installation_of_the_readme_loses_no_message() {
@@ -95,11 +95,12 @@ fn lose_a_volume(mail: &Installation) -> anyhow::Result<()> {
 /// The node has a gateway and a store. The store's volume is local, so it waits until the node is back.
 fn drain_a_node(mail: &Installation) -> anyhow::Result<()> {
     let node = mail.namespace.pod("gateway")?.node;
-    kubectl(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=5m"])?;
+    let [drain, uncordon] = page::scripts("Drain a machine")?;
+    mail.kubernetes.shell(&format!("MACHINE={node}\n{drain}"))?;
     ensure!(mail.namespace.pods("").iter().all(|pod| pod.node != node), "a pod is left on {node}");
     let remaining = mail.namespace.pods("store").into_iter().find(|pod| pod.is_ready).context("no store is ready")?;
     ensure_budget_protects(mail, &remaining)?;
     mail.await_mail(20)?;
-    kubectl(&["uncordon", &node])?;
+    mail.kubernetes.shell(&format!("MACHINE={node}\n{uncordon}"))?;
     mail.await_voters(3)
 }

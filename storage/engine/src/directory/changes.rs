@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     EngineError, contacts,
-    counter_jump::JUMP,
+    counter_jump::Jump,
     keys::{Fields, Key, SPACE_BYTES, Table},
     level,
     tx::{ReadView, Savepoint, Tx},
@@ -87,11 +87,11 @@ pub(crate) fn follow_details(tx: &mut Tx<'_>, command: &BookCommand) -> Result<(
 }
 
 /// Invalidates all cursors: their readers may know changes that were lost.
-pub(super) fn recover(tx: &mut Tx<'_>) -> Result<(), EngineError> {
+pub(super) fn recover(tx: &mut Tx<'_>, jump: Jump) -> Result<(), EngineError> {
     if level::level(&tx.view())? < Level::CHANGES {
         return Ok(());
     }
-    let last = state(&tx.view())?.last + JUMP;
+    let last = jump.large(state(&tx.view())?.last);
     tx.delete_range(tx.key(Table::Changes).range());
     tx.put_record(tx.key(Table::Changes), &State { floor: last, last });
     Ok(())

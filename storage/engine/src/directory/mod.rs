@@ -47,6 +47,7 @@ use securanet_model::{
 use self::addresses::AllowedTargets;
 use crate::{
     EngineError,
+    counter_jump::Jump,
     keys::Table,
     tx::{ReadView, Tx},
 };
@@ -186,10 +187,10 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
 }
 
 /// Recovers the directory group from one replica: counters jump, and the lost nodes are removed.
-pub(crate) fn recover(tx: &mut Tx<'_>, lost: &[NodeName]) -> Result<(), EngineError> {
-    cluster::jump(tx)?;
-    nodes::jump(tx)?;
-    changes::recover(tx)?;
+pub(crate) fn recover(tx: &mut Tx<'_>, jump: Jump, lost: &[NodeName]) -> Result<(), EngineError> {
+    cluster::jump(tx, jump)?;
+    nodes::jump(tx, jump)?;
+    changes::recover(tx, jump)?;
     lost.iter().try_for_each(|name| nodes::remove_lost(tx, name))?;
     tx.touch(Topic::Directory);
     Ok(())

@@ -41,7 +41,7 @@ pub fn start(accounts: &[&str]) -> anyhow::Result<Server> {
 /// The same with other options.
 pub fn start_with(options: Options, accounts: &[&str]) -> anyhow::Result<Server> {
     let server = Server::start_with(options, accounts)?;
-    wait("all groups have the newest level", || Ok(server.log().contains("upgrade complete")))?;
+    wait("all groups have the newest level", || Ok(server.log().contains("all groups have the newest level")))?;
     await_listed(&server, &address(accounts[accounts.len() - 1]))?;
     Ok(server)
 }

@@ -21,7 +21,6 @@ pub mod messages;
 pub mod mock_dns;
 pub mod mock_smtp;
 pub mod old_data;
-pub mod pods;
 pub mod power;
 pub mod probes;
 pub mod random;

@@ -163,7 +163,7 @@ impl Kubernetes {
         must(add, "").map(|_| archive)
     }
 
-    /// Adds a name below `example` or `example.org` to DNS.
+    /// Adds a name to DNS.
     pub fn add_name(&self, name: &str, address: IpAddr) -> anyhow::Result<()> {
         let mut hosts = fs::File::options().append(true).open(Path::new(FILES).join("hosts"))?;
         Ok(hosts.write_all(format!("{address} {name}\n").as_bytes())?)

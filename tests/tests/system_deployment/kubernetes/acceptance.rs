@@ -100,7 +100,7 @@ fn drain_a_node(mail: &Installation) -> anyhow::Result<()> {
     ensure!(mail.namespace.pods("").iter().all(|pod| pod.node != node), "a pod is left on {node}");
     let remaining = mail.namespace.pods("store").into_iter().find(|pod| pod.is_ready).context("no store is ready")?;
     ensure_budget_protects(mail, &remaining)?;
-    mail.await_mail(20)?;
+    mail.await_mail(10)?;
     mail.kubernetes.shell(&format!("MACHINE={node}\n{uncordon}"))?;
     mail.await_voters(3)
 }

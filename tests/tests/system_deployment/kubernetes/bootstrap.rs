@@ -79,7 +79,7 @@ fn lose_the_leader(mail: &Installation, leader: &str) -> anyhow::Result<()> {
         mail.kill(&[leader])?;
         mail.kubernetes.wait("another store leads", || mail.leader().is_ok_and(|new| new != leader))?;
         // At least 15 seconds of load, which is longer than the server and the kubelet together need to notice.
-        mail.await_mail(150)
+        mail.await_mail(50)
     })?;
     ensure!(readiness() == before, "{before:?} became {:?}", readiness());
     Ok(())

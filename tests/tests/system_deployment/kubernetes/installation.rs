@@ -220,13 +220,13 @@ impl Installation {
             !is_over.load(Ordering::SeqCst)
         };
         let send = || {
-            let mut times = std::iter::from_fn(|| continues(100).then(|| self.send()));
+            let mut times = std::iter::from_fn(|| continues(300).then(|| self.send()));
             times.try_fold(Duration::ZERO, |slowest, time| {
                 anyhow::Ok(slowest.max(time.inspect_err(|error| eprintln!("{error:#}"))?))
             })
         };
         let (worked, sent, read) = thread::scope(|scope| {
-            let (sender, reader) = (scope.spawn(send), scope.spawn(|| self.read_while(|| continues(500))));
+            let (sender, reader) = (scope.spawn(send), scope.spawn(|| self.read_while(|| continues(1000))));
             let worked = self.await_mail(5).and_then(|()| work());
             is_over.store(true, Ordering::SeqCst);
             (worked, sender.join().unwrap(), reader.join().unwrap())

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use securanet_gateway::{
     contacts::{
         BookError, from_hex, hex,
-        vcard::{VCard, Version},
+        vcard::{self, VCard, Version},
     },
     model::contacts::{BookCommand, BookRefusal, BookReply, CardTag, Condition},
 };
@@ -31,7 +31,7 @@ fn tags_in(field: &str) -> Vec<CardTag> {
     field.split(',').filter_map(|tag| Some(CardTag(from_hex(tag.trim().trim_matches('"'))?.try_into().ok()?))).collect()
 }
 
-/// The form in which cards are requested (RFC 6352 10.4). A request that names no version gets vCard 3.
+/// The form in which cards are requested (RFC 6352 10.4).
 pub(crate) struct AddressData {
     version: Version,
     /// Only these properties, each with whether its value is wanted; empty: all.
@@ -39,7 +39,8 @@ pub(crate) struct AddressData {
 }
 
 impl AddressData {
-    pub(crate) fn of(element: &Element) -> Result<Self, Refusal> {
+    /// `unnamed`: the version for a request that names none.
+    pub(crate) fn of(element: &Element, unnamed: Version) -> Result<Self, Refusal> {
         let unsupported = || Refusal::carddav("supported-address-data");
         if element
             .attribute("content-type")
@@ -48,36 +49,27 @@ impl AddressData {
         {
             return Err(unsupported());
         }
-        let version =
-            element.attribute("version").map_or(Some(Version::Three), Version::parse).ok_or_else(unsupported)?;
+        let version = element.attribute("version").map_or(Some(unnamed), Version::parse).ok_or_else(unsupported)?;
         let property =
             |prop: &Element| Some((prop.attribute("name")?.to_owned(), prop.attribute("novalue") != Some("yes")));
         Ok(Self { version, properties: element.all(CARDDAV, "prop").filter_map(property).collect() })
     }
 
     /// From the field `Accept` (RFC 9110 12.5.1): the highest weight counts, then a named version, then the order.
-    fn accepted(field: &str) -> Self {
+    fn accepted(field: &str, unnamed: Version) -> Self {
         let offers = field.to_ascii_lowercase();
         let best =
             offers.split(',').filter_map(offer).min_by_key(|(weight, named)| (Reverse(*weight), named.is_none()));
-        Self { version: best.and_then(|(_, named)| named).unwrap_or(Version::Three), properties: Vec::new() }
+        Self { version: best.and_then(|(_, named)| named).unwrap_or(unnamed), properties: Vec::new() }
     }
 
-    /// A whole card of the requested version is returned as it was stored.
-    pub(crate) fn apply(&self, text: String) -> String {
-        if self.properties.is_empty() && stated_version(&text) == Some(self.version) {
+    /// A whole, well-formed card of the requested version is returned as it was stored.
+    pub(crate) fn apply(&self, text: String, uid: &str) -> String {
+        let text = vcard::in_version(text, self.version, uid);
+        if self.properties.is_empty() {
             return text;
         }
         let Ok(mut card) = VCard::parse(&text) else { return text };
-        if self.properties.is_empty() {
-            return if card.version() == Some(self.version) { text } else { card.into_text(self.version) };
-        }
-        // First, so that the names in the request are those of its version.
-        if card.version() != Some(self.version) {
-            let converted = card.into_text(self.version);
-            let Ok(parsed) = VCard::parse(&converted) else { return converted };
-            card = parsed;
-        }
         card.retain(|property| self.properties.iter().any(|(name, _)| property.is_named(name)));
         card.clear_values(|property| {
             self.properties.iter().any(|(name, has_value)| !has_value && property.is_named(name))
@@ -104,11 +96,6 @@ fn offer(range: &str) -> Option<(u16, Option<Version>)> {
     (weight > 0).then_some((weight, version))
 }
 
-/// The version in the usual place, which saves parsing most cards.
-fn stated_version(text: &str) -> Option<Version> {
-    Version::parse(text.lines().nth(1)?.strip_prefix("VERSION:")?)
-}
-
 pub(crate) async fn get(
     session: &Session,
     book: &BookPath,
@@ -125,12 +112,13 @@ pub(crate) async fn get(
         Response::new(
             StatusCode::OK,
             MEDIA_TYPE,
-            AddressData::accepted(request.header("accept").unwrap_or_default()).apply(text),
+            AddressData::accepted(request.header("accept").unwrap_or_default(), session.program.version())
+                .apply(text, &entry.card.uid),
         )
     };
     Ok(response
         .with(header::ETAG, &entity_tag(entry.card.tag))
-        .with(header::VARY, "Accept")
+        .with(header::VARY, "Accept, User-Agent")
         .with(header::CACHE_CONTROL, "private, no-cache"))
 }
 

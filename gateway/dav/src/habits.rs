@@ -1,6 +1,6 @@
 //! What particular programs need beyond the RFCs. They are recognised by their `User-Agent`.
 
-use securanet_gateway::model::contacts::DEFAULT_BOOK;
+use securanet_gateway::{contacts::vcard::Version, model::contacts::DEFAULT_BOOK};
 
 use crate::path::{BookPath, Resource};
 
@@ -12,7 +12,8 @@ const LATER: &str = "z--";
 pub(crate) enum Program {
     /// It uses only one book: the first, which in some versions is the first by its path.
     MacContacts,
-    /// It reads a book anew only if an invalid sync token gets status 400.
+    /// It reads a book anew only if an invalid sync token gets status 400. It writes vCard 4 and names no version, but shows
+    /// nothing that vCard 3 has only in Apple's forms: an anniversary would vanish as soon as it is saved.
     Thunderbird,
     Other,
 }
@@ -25,6 +26,14 @@ impl Program {
             Self::Thunderbird
         } else {
             Self::Other
+        }
+    }
+
+    /// The version of cards for a request that names none (RFC 6352 10.4).
+    pub(crate) const fn version(self) -> Version {
+        match self {
+            Self::Thunderbird => Version::Four,
+            Self::MacContacts | Self::Other => Version::Three,
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub(crate) fn of(request: &Element) -> Result<Self, Refusal> {
+    pub(crate) fn of(session: &Session, request: &Element) -> Result<Self, Refusal> {
         let Some(prop) = request.child(DAV, "prop") else {
             let names = BASIC.map(|name| Name::new(DAV, name)).into();
             let has_values = request.child(DAV, "propname").is_none();
@@ -51,7 +51,10 @@ impl Wanted {
         for child in &prop.children {
             names.extend((!names.contains(&child.name)).then(|| child.name.clone()));
         }
-        let data = prop.child(CARDDAV, "address-data").map(AddressData::of).transpose()?;
+        let data = prop
+            .child(CARDDAV, "address-data")
+            .map(|data| AddressData::of(data, session.program.version()))
+            .transpose()?;
         Ok(Self { names, is_named: true, has_values: true, data })
     }
 }
@@ -84,7 +87,7 @@ impl Node {
         let mut data = None;
         if let (Self::Card(book, entry), Some(form)) = (self, &wanted.data) {
             match session.books.text(session.owner(book), &entry.card).await {
-                Ok(text) => data = Some(escape(&form.apply(text))),
+                Ok(text) => data = Some(escape(&form.apply(text, &entry.card.uid))),
                 Err(error) => {
                     tracing::warn!(account = %session.account.address, %error, "card not read");
                     return response(&href, &status_line(StatusCode::SERVICE_UNAVAILABLE));
@@ -186,7 +189,7 @@ fn value_of_book(path: &BookPath, book: &Book, name: &Name) -> Option<String> {
 pub(crate) async fn find(session: Session, resource: Resource, request: &Request) -> Result<Response, Refusal> {
     let is_empty = request.body.trim_ascii().is_empty();
     let body = if is_empty { Element::default() } else { xml::parse(&request.body).map_err(Refusal::bad_request)? };
-    let wanted = Wanted::of(&body)?;
+    let wanted = Wanted::of(&session, &body)?;
     let has_members = request.header("depth") != Some("0");
     let items = match resource {
         Resource::Root => vec![Item::Node(Node::Root)],

@@ -129,9 +129,11 @@ async fn card_has_the_requested_version_or_else_version_3() {
     ] {
         for name in ["three", "four"] {
             let read = site.send(&format!("GET ~/contacts/{name}\r\nAccept: {accept}"), "").await;
-            assert!(read.body.contains(expected) && read.field("vary") == "Accept", "{accept}: {read:?}");
+            assert!(read.body.contains(expected) && read.field("vary") == "Accept, User-Agent", "{accept}: {read:?}");
         }
     }
     let query = document("c:addressbook-query", "<prop><c:address-data/></prop>");
     assert_eq!(site.send("REPORT ~/contacts/", &query).await.body.matches("VERSION:3.0").count(), 2);
+    let for_thunderbird = site.send("REPORT ~/contacts/\r\nUser-Agent: Gecko/20100101 Thunderbird/140.0", &query).await;
+    assert_eq!(for_thunderbird.body.matches("VERSION:4.0").count(), 2);
 }

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::quota::{QuotaArgs, quota};
 use crate::{
     api::{AdminApi, escape},
+    cli::domains::domain::postmaster::warn_of_new_postmaster,
     terminal::{format_times, items, print_json, print_rows, print_table, read_password, say, text, time},
 };
 
@@ -167,7 +168,8 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
 }
 
 async fn suspend(api: &AdminApi, address: &str, suspended: bool) -> anyhow::Result<()> {
-    api.json(Method::PATCH, &account_path(address), Some(json!({ "suspended": suspended }))).await?;
+    let change = json!({ "suspended": suspended });
+    warn_of_new_postmaster(api, api.json(Method::PATCH, &account_path(address), Some(change))).await?;
     say!("account {address} {}", if suspended { "suspended" } else { "resumed" });
     Ok(())
 }
@@ -183,7 +185,7 @@ async fn remove_account(api: &AdminApi, address: &str, yes: bool) -> anyhow::Res
             bail!("that is not {}; nothing was changed", visible(address));
         }
     }
-    api.json(Method::DELETE, &account_path(address), None).await?;
+    warn_of_new_postmaster(api, api.json(Method::DELETE, &account_path(address), None)).await?;
     say!("account {address} removed");
     Ok(())
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::forward;
 use crate::{
     api::{AdminApi, escape},
+    cli::domains::domain::postmaster::warn_of_new_postmaster,
     terminal::{print_rows, say, text},
 };
 
@@ -46,7 +47,8 @@ pub(crate) async fn alias(api: &AdminApi, action: Alias) -> anyhow::Result<()> {
             print_rows(&[("alias", "address"), ("delivers to", "target")], api.rows("/v1/aliases").await?, json);
         }
         Alias::Remove { address } => {
-            api.json(Method::DELETE, &format!("/v1/aliases/{}", escape(&address)), None).await?;
+            let path = format!("/v1/aliases/{}", escape(&address));
+            warn_of_new_postmaster(api, api.json(Method::DELETE, &path, None)).await?;
             say!("alias {address} removed");
         }
     }

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::forward;
 use crate::{
     api::{AdminApi, escape},
+    cli::domains::domain::postmaster::warn_of_new_postmaster,
     terminal::{items, print_json, print_rows, print_table, say},
 };
 
@@ -75,7 +76,7 @@ pub(crate) async fn list(api: &AdminApi, action: List) -> anyhow::Result<()> {
             forward::warn_of_external(api, &[member]).await?;
         }
         List::RemoveMember { address, member } => {
-            api.json(Method::DELETE, &member_path(&address, &member), None).await?;
+            warn_of_new_postmaster(api, api.json(Method::DELETE, &member_path(&address, &member), None)).await?;
             say!("{member} removed from list {address}");
             if items(&api.get(&path(&address)).await?["members"]).is_empty() {
                 say!("note: the list has no members now, so no account gets its mail");
@@ -91,7 +92,7 @@ pub(crate) async fn list(api: &AdminApi, action: List) -> anyhow::Result<()> {
             if json { print_json(&list) } else { print_table(&columns, &[list]) }
         }
         List::Remove { address } => {
-            api.json(Method::DELETE, &path(&address), None).await?;
+            warn_of_new_postmaster(api, api.json(Method::DELETE, &path(&address), None)).await?;
             say!("list {address} removed");
         }
     }

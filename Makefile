@@ -20,7 +20,7 @@ DEMO_DIR ?= $(HOME)/.local/share/securanet-demo
 BUILD_PACKAGES := gcc g++ make python3 libclang1-14 libclang-common-14-dev
 LINT_PACKAGES := shellcheck mypy python3-venv
 TEST_PACKAGES := curl swaks libnet-ssleay-perl isync fetchmail mutt strace libpython3.11-testsuite openssl procps \
-	jq util-linux bsdutils iproute2 libfaketime ldap-utils
+	jq util-linux bsdutils iproute2 libfaketime ldap-utils python3-vobject
 # dpkg-shlibdeps and strip.
 PACKAGE_PACKAGES := dpkg-dev binutils
 # The tree in which the package is installed, the engine that runs the image, and the tools of tests/rivals/kubernetes.

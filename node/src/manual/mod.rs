@@ -24,6 +24,7 @@ page!(sources, "sources.md");
 page!(synchronisation, "synchronisation.md");
 page!(exchange, "exchange.md");
 page!(contacts, "contacts.md");
+page!(contact_import, "contact_import.md");
 page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");

@@ -66,6 +66,8 @@ impl Level {
     pub const RECOVERY_BY_CLOCK: Self = Self::SEVENTH;
     /// Changes of one member of a list.
     pub const LIST_MEMBERS: Self = Self::SEVENTH;
+    /// The counter of addresses that hide those of clients.
+    pub const HIDDEN_CLIENTS: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

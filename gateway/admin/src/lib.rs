@@ -60,6 +60,7 @@ mod sources;
 mod tests;
 mod tls_reports;
 mod token;
+mod warnings;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,9 @@
-//! `securanet status`: problems first, then the losses that the cluster survives, nodes, waiting mail and groups.
+//! `securanet status`: problems first, then the losses that the cluster survives, warnings, nodes, waiting mail,
+//! groups and postmasters.
 //!
 //! It fits one screen of 100 columns; `--all` shows all columns.
+
+mod postmasters;
 
 use securanet_gateway::clock;
 use serde_json::{Value, json};
@@ -74,7 +77,10 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
     let nodes = rows(&status["nodes"]);
     let groups = rows(&status["groups"]);
     if !nodes.is_empty() {
-        lines.extend(survival(&status["survives"]));
+        lines.extend(survival(&status["survives"], nodes));
+    }
+    lines.extend(rows(&status["warnings"]).iter().map(|each| format!("warning: {}", text(each))));
+    if !nodes.is_empty() {
         lines.extend([String::new(), nodes_table(nodes, all)]);
     }
     // A gateway that reaches no store knows no groups.
@@ -85,16 +91,36 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
         lines.extend([String::new(), mail(groups, now_millis), String::new(), table(&columns, &shown).to_string()]);
     }
     lines.push(String::new());
+    let role_addresses = rows(&status["postmasters"]);
+    lines.extend(if all { postmasters::each(role_addresses) } else { postmasters::summary(role_addresses) });
     lines.extend(node(status));
     lines.join("\n")
 }
 
-/// The losses that the cluster survives.
-fn survival(survives: &Value) -> Vec<String> {
+/// The losses that the stores survive, and those that would stop mail.
+fn survival(survives: &Value, nodes: &[Value]) -> Vec<String> {
+    if survives.is_null() {
+        return vec!["which losses the cluster survives is not known: no store responds".to_owned()];
+    }
     let may = |what: &str| if survives[what] == json!(true) { "yes" } else { "NO" };
     let first = format!("survives the loss of any node: {}, of any site: {}", may("any_node"), may("any_site"));
-    let not = rows(&survives["not"]).iter().map(|not| format!("   but not of {}", text(not)));
-    [first].into_iter().chain(not).collect()
+    let not = rows(&survives["not"]).iter().map(text).map(|loss| match loss.strip_prefix("any further loss: ") {
+        // Such a group may still have a leader.
+        Some(groups) => format!("   {groups} of replicas that are known to be complete and current"),
+        None => format!("   without {loss}"),
+    });
+    let last_gateway = only_gateway(nodes).filter(|_| survives["any_node"] == true);
+    let last_gateway =
+        last_gateway.map(|name| format!("   the stored mail does; without node {name} no gateway would run"));
+    [first].into_iter().chain(not).chain(last_gateway).collect()
+}
+
+/// The name of the gateway that may run, if there is no other.
+fn only_gateway(nodes: &[Value]) -> Option<String> {
+    let is_gateway = |node: &Value| node["roles"].as_str().is_some_and(|roles| roles.ends_with("gateway"));
+    let mut running =
+        nodes.iter().filter(|node| is_gateway(node) && node["state"] != "removed" && node["answers"] != false);
+    running.next().filter(|_| running.next().is_none()).map(|node| text(&node["name"]))
 }
 
 /// The nodes, those that do not respond first.
@@ -238,6 +264,40 @@ mod tests {
         let screen = screen(&status, true, NOW);
         assert!(screen.starts_with("no problems\n\nwaiting mail"), "{screen}");
         assert!(screen.contains("accounts") && screen.contains("4882 KiB"), "{screen}");
+    }
+
+    #[test]
+    fn losses_do_not_contradict_the_line_above_them() {
+        let lines = |survives: Value, nodes: Value| survival(&survives, rows(&nodes));
+        let not = ["any further loss: groups 2 have no majority", "node a: groups 1 would stop"];
+        assert_eq!(
+            lines(json!({ "any_node": false, "any_site": false, "not": not }), json!([]))[1..],
+            [
+                "   groups 2 have no majority of replicas that are known to be complete and current",
+                "   without node a: groups 1 would stop"
+            ]
+        );
+        assert_eq!(
+            lines(Value::Null, json!([])),
+            ["which losses the cluster survives is not known: no store responds"]
+        );
+        let whole = json!({ "any_node": true, "any_site": true, "not": [] });
+        let gateway = |name: &str, answers| json!({ "name": name, "roles": "gateway", "answers": answers });
+        assert_eq!(lines(whole.clone(), json!([gateway("g", true), gateway("h", true)])).len(), 1);
+        assert_eq!(
+            lines(whole, json!([gateway("g", false), gateway("h", true)]))[1],
+            "   the stored mail does; without node h no gateway would run"
+        );
+    }
+
+    #[test]
+    fn warnings_are_no_problems() {
+        let mut status = cluster();
+        status["problems"] = json!([]);
+        status["warnings"] = json!(["choose a postmaster"]);
+        let screen = screen(&status, false, NOW);
+        assert!(screen.starts_with("no problems\nsurvives"), "{screen}");
+        assert!(screen.contains("would stop\nwarning: choose a postmaster\n\n"), "{screen}");
     }
 
     #[test]

@@ -11,14 +11,16 @@ use securanet_tests::{
     },
     dialogue::Dialogue,
     real_ports::wait,
-    test_network::{add_address, run_in_namespace},
+    test_network::add_address,
 };
+
+use super::world::in_network;
 
 const BALANCER: Ipv4Addr = Ipv4Addr::new(10, 1, 2, 3);
 
 #[test]
 fn status_of_a_store_warns_of_hidden_client_addresses() {
-    run_in_namespace(|| send_through_balancer().unwrap());
+    in_network(send_through_balancer);
 }
 
 fn send_through_balancer() -> anyhow::Result<()> {

@@ -49,11 +49,11 @@ fn filled(server: &Server, local: &str) -> Vec<String> {
     rows.iter().filter(|row| row["messages"] != 0).map(|row| line(row).replace('"', "")).collect()
 }
 
-/// An export to a folder, without what differs between accounts: each file's path, time and hash.
+/// An export to a folder, without what differs between accounts: the UIDVALIDITY in the names of messages.
 fn content(server: &Server, local: &str) -> String {
-    let files = "find . -path '*/cur/*' -printf '%p %T@ ' -exec md5sum {} ';' -o -type f -exec md5sum {} ';'";
+    let files = "find . -path '*/cur/*' -printf '%p %T@ ' -exec md5sum {} ';' -o -type f -exec grep -Hn '' {} +";
     let script = format!(
-        "securanet export {} of-{local} >/dev/null; cd of-{local}; {files} | sed -E 's,cur/[0-9]+,,g' | sort",
+        "securanet export {} of-{local} >/dev/null; cd of-{local}; {files} | sed -E 's,[0-9]+([.][0-9]+[.]securanet),\\1,g' | sort",
         address(local)
     );
     bash(server, &script)

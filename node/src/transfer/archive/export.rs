@@ -225,7 +225,10 @@ impl<W: Write> Output<W> {
         let seconds = received_unix_millis / 1000;
         let millis = received_unix_millis % 1000;
         if millis != 0 || received_unix_millis > FILE_TIME_UNIX_MILLIS_MAX {
-            self.builder.append_pax_extensions([("mtime", format!("{seconds}.{millis:03}").as_bytes())])?;
+            // The crate's own extended headers have no name, which some programs take for the end of the archive. A record
+            // begins with its length, which has two digits for any time.
+            let record = format!(" mtime={seconds}.{millis:03}\n");
+            self.member(EntryType::XHeader, "PaxHeader", 0, format!("{}{record}", record.len() + 2).as_bytes())?;
         }
         self.member(EntryType::Regular, path, seconds, content)
     }

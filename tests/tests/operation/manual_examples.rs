@@ -6,6 +6,7 @@ use securanet_tests::{
     contacts,
     dialogue::Dialogue,
     messages::{quarantined, transaction, with_attachment},
+    real_ports::wait,
     server::{PASSWORD, Server, binary, must},
 };
 use serde_json::{Value, json};
@@ -48,11 +49,16 @@ fn prepare_daily_tasks(server: &Server) -> String {
         server.command(words).unwrap();
     }
     let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO client.example").unwrap();
-    let missing = "From: eve@remote.example\r\nMessage-ID: <4711@remote.example>\r\n\r\nx\r\n".to_owned();
-    for message in [missing, with_attachment("application/octet-stream", "a.exe", b"MZ")] {
-        let reply = transaction(&mut smtp, "eve@remote.example", &["bob@example.org"], &message).unwrap();
+    let mut send = |message: &str| {
+        let reply = transaction(&mut smtp, "eve@remote.example", &["bob@example.org"], message).unwrap();
         assert!(reply.starts_with("250"), "{reply}");
-    }
+    };
+    send("From: eve@remote.example\r\nMessage-ID: <4711@remote.example>\r\n\r\nx\r\n");
+    wait("the policy applies", || {
+        send(&with_attachment("application/octet-stream", "a.exe", b"MZ"));
+        Ok(!quarantined(server)?.is_empty())
+    })
+    .unwrap();
     quarantined(server).unwrap().pop().expect("a message in quarantine")
 }
 

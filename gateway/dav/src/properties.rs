@@ -13,6 +13,7 @@ use securanet_web::{Request, Response, StatusCode, escape};
 
 use crate::{
     cards::{self, AddressData},
+    habits::Program,
     multistatus::{self, Item, propstat, response, status_line},
     path::{BookPath, Resource},
     refusal::Refusal,
@@ -38,7 +39,7 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub(crate) fn of(session: &Session, request: &Element) -> Result<Self, Refusal> {
+    pub(crate) fn of(program: Program, request: &Element) -> Result<Self, Refusal> {
         let Some(prop) = request.child(DAV, "prop") else {
             let names = BASIC.map(|name| Name::new(DAV, name)).into();
             let has_values = request.child(DAV, "propname").is_none();
@@ -51,10 +52,8 @@ impl Wanted {
         for child in &prop.children {
             names.extend((!names.contains(&child.name)).then(|| child.name.clone()));
         }
-        let data = prop
-            .child(CARDDAV, "address-data")
-            .map(|data| AddressData::of(data, session.program.version()))
-            .transpose()?;
+        let data =
+            prop.child(CARDDAV, "address-data").map(|data| AddressData::of(data, program.version())).transpose()?;
         Ok(Self { names, is_named: true, has_values: true, data })
     }
 }
@@ -189,7 +188,7 @@ fn value_of_book(path: &BookPath, book: &Book, name: &Name) -> Option<String> {
 pub(crate) async fn find(session: Session, resource: Resource, request: &Request) -> Result<Response, Refusal> {
     let is_empty = request.body.trim_ascii().is_empty();
     let body = if is_empty { Element::default() } else { xml::parse(&request.body).map_err(Refusal::bad_request)? };
-    let wanted = Wanted::of(&session, &body)?;
+    let wanted = Wanted::of(session.program, &body)?;
     let has_members = request.header("depth") != Some("0");
     let items = match resource {
         Resource::Root => vec![Item::Node(Node::Root)],

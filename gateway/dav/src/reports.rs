@@ -26,7 +26,7 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) async fn of_book(session: Session, book: &BookPath, request: &Request) -> Result<Response, Refusal> {
     let body = xml::parse(&request.body).map_err(Refusal::bad_request)?;
-    let wanted = Wanted::of(&session, &body)?;
+    let wanted = Wanted::of(session.program, &body)?;
     let items = match body.name.parts() {
         (CARDDAV, "addressbook-multiget") => multiget(&session, book, None, &body).await?,
         (CARDDAV, "addressbook-query") => query(&session, book, &body).await?,
@@ -47,7 +47,7 @@ pub(crate) async fn of_card(
     request: &Request,
 ) -> Result<Response, Refusal> {
     let body = xml::parse(&request.body).map_err(Refusal::bad_request)?;
-    let wanted = Wanted::of(&session, &body)?;
+    let wanted = Wanted::of(session.program, &body)?;
     let entry = session.open(book).await?.get(name).ok_or(Refusal::NotFound)?;
     let items = match body.name.parts() {
         (CARDDAV, "addressbook-multiget") => multiget(&session, book, Some(name), &body).await?,

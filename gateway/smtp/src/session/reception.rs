@@ -192,15 +192,20 @@ impl Conversation {
             Some(protection) => (protection.settings().await, protection.gateway_names()),
             None => Default::default(),
         };
+        let is_submitted = transaction.envelope.submitter.is_some();
+        let is_relayed = self.is_relay();
+        if let Some(protection) = self.smtp.protection.as_ref().filter(|_| !is_submitted && !is_relayed) {
+            protection.note_arrival(self.peer, &transaction.envelope.mail.sender);
+        }
         Some(inspector.begin(Arrival {
             settings,
             gateways,
-            is_submitted: transaction.envelope.submitter.is_some(),
+            is_submitted,
             id: id.to_owned(),
             peer: self.peer,
             helo: transaction.client.name.as_str().to_owned(),
             sender: transaction.envelope.mail.sender.clone(),
-            is_relayed: self.is_relay(),
+            is_relayed,
         }))
     }
 

@@ -195,8 +195,11 @@ fn add_and_remove_store(mail: &Installation) -> anyhow::Result<()> {
         mail.kubernetes.shell(&remove)?;
         mail.await_voters(3)
     })?;
-    ensure!(!mail.status().to_string().contains("store-main-3"), "{}", mail.status());
-    Ok(())
+    // The groups remove its replicas one after the other.
+    mail.kubernetes.wait("no group has the store", || {
+        let status = mail.status();
+        status.is_object() && !status.to_string().contains("store-main-3")
+    })
 }
 
 fn upgrade(mail: &Installation) -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
 # Alerts for the stores of a cluster. `severity: page`: mail is not delivered, or one more failure would stop it; `ticket`
 # can wait for office hours. Remedies: the page of the manual in `runbook`.
 #
-# Each store exports `securanet_cluster_*` for the whole cluster, so the rules also suit a Prometheus for each site.
+# Each store exports the state of the whole cluster, so the rules also suit a Prometheus for each site.
 groups:
   - name: securanet-cluster
     rules:

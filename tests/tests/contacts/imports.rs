@@ -5,8 +5,11 @@ use std::{fs, process::Command};
 use anyhow::ensure;
 use securanet_tests::{
     contacts::{self, Client, card, photo},
+    real_ports::wait,
     server::{Server, address, must},
 };
+
+use crate::carddav::query;
 
 /// The exit code of an import, and all that it printed.
 fn import(server: &Server, content: impl AsRef<[u8]>, more: &[&str]) -> anyhow::Result<String> {
@@ -42,8 +45,10 @@ const CARDS: &str = "Ida Brandt|office@x.example|1980-04-12|a; b, c|HOME=Weg 1/C
 
 #[test]
 fn company_list_keeps_people_apart_and_takes_its_exports_back() -> anyhow::Result<()> {
-    let server = contacts::start(&[])?;
+    let server = contacts::start(&["ann"])?;
+    server.cli(&["contact", "set", &address("ann"), "--hidden", "true"], "")?;
     let export = |format| server.cli(&["contact", "list", "--format", format], "");
+    wait("the account is hidden", || Ok(export("vcard")?.is_empty()))?;
     ensure!(import(&server, PEOPLE, &[])?.ends_with("5 added, 0 changed, 0 there before\nexit 0"));
     ensure!(import(&server, PEOPLE, &[])?.ends_with("0 added, 0 changed, 5 there before\nexit 0"));
     ensure!(import(&server, PEOPLE.replace("Weg 1", "Weg 2"), &[])?.contains("0 added, 1 changed"));
@@ -100,7 +105,8 @@ fn personal_book_gets_whole_cards_once() -> anyhow::Result<()> {
 
     let printed =
         import(&server, b"Name,Email\nJ\x94rg,j@x.example\n", &[&account[..], &["--encoding", "cp850"]].concat())?;
-    ensure!(printed.starts_with("contacts: 1 added") && ann.search("(mail=j@x.example)", "cn")? == ["Jörg"]);
+    ensure!(printed.starts_with("contacts: 1 added"), "{printed}");
+    ensure!(query(&ann, &book, "j@x.example", "")?.body.contains(":Jörg"));
     ensure!(import(&server, PEOPLE, &["--encoding", "klingon"])?.contains("unknown encoding"));
     Ok(())
 }

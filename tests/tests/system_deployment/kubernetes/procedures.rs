@@ -198,7 +198,9 @@ fn add_and_remove_store(mail: &Installation) -> anyhow::Result<()> {
     // The groups remove its replicas one after the other.
     mail.kubernetes.wait("no group has the store", || {
         let status = mail.status();
-        status.is_object() && !status.to_string().contains("store-main-3")
+        let is_removed =
+            list(&status["nodes"]).any(|node| node["name"] == "store-main-3" && node["state"] == "removed");
+        is_removed && !status["groups"].to_string().contains("store-main-3")
     })
 }
 

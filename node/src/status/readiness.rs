@@ -71,9 +71,10 @@ fn replica(status: &GroupStatus, lost: &BTreeSet<GroupId>) -> Result<(), String>
 }
 
 /// Whether a leader has reached this replica since the start, or it has led. The leader that it names may be one from before
-/// the start; the commit index of the group is not stored.
+/// the start; the commit index of the group is not stored. But a new leader resets that index until its first commit, so a
+/// replica that has once caught up counts without it.
 pub(super) fn is_reached(status: &GroupStatus) -> bool {
-    status.committed.is_some()
+    status.replayed || status.committed.is_some()
 }
 
 /// Whether this node's clock lets a group accept its changes.
@@ -151,13 +152,14 @@ pub(crate) mod tests {
         let none = BTreeSet::new();
         let all = [0, 1].map(|group| GroupStatus { leader: None, ..status(group) });
         assert_eq!(of_store(&all, &none), Ok(()), "an election in all groups");
+        assert_eq!(after(|group| group.committed = None), Ok(()), "a new leader before its first commit");
         let all = [0, 1].map(|group| GroupStatus { clock_ahead_millis: 3_600_000, ..status(group) });
         assert!(of_store(&all, &none).expect_err("a wrong clock").contains("this node's clock is 3600 s behind"));
     }
 
     #[test]
     fn started_store_waits_for_the_leader_of_each_group_with_a_majority() {
-        let groups = [status(0), GroupStatus { committed: None, ..status(1) }];
+        let groups = [status(0), GroupStatus { committed: None, replayed: false, ..status(1) }];
         let expected = "no leader of group 1 has reached this store since its start";
         assert_eq!(of_store(&groups, &BTreeSet::new()), Err(expected.to_owned()));
         assert_eq!(of_store(&groups, &[GroupId::new(1)].into()), Ok(()));

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, process::Command};
 use securanet_tests::{
     contacts::{self, between},
     dialogue::Dialogue,
+    probes::wait_until,
     server::{Options, Server, must},
 };
 
@@ -103,7 +104,10 @@ fn member_is_restored_only_if_no_other_store_has_the_data() {
     a.add_node(&mut b).unwrap();
     a.terminate().unwrap();
     let before = fs::read(a.folder().join("data/cluster/nodes.json")).unwrap();
-    let refused = a.command("group recover --restored").unwrap_err().to_string();
-    assert!(refused.contains("restored from a backup, and other stores have the data"), "{refused}");
+    // While a busy store does not respond in time, the command fails too: it has no consent to remove it.
+    wait_until("the other store responds, and the restore is refused", || {
+        let refused = a.command("group recover --restored").unwrap_err().to_string();
+        refused.contains("restored from a backup, and other stores have the data")
+    });
     assert_eq!(fs::read(a.folder().join("data/cluster/nodes.json")).unwrap(), before);
 }

@@ -209,7 +209,9 @@ impl<'s> Client<'s> {
     pub fn search(&self, filter: &str, attribute: &str) -> anyhow::Result<Vec<String>> {
         let (code, output) = self.ldap("ldapsearch", "ldaps", &["-LLL", "-b", "ou=contacts", filter, attribute], "")?;
         ensure!(code == 0, "{filter}: {output}");
-        let mut values = between(&output, &format!("\n{attribute}: "), "\n");
+        let prefix = format!("{attribute}: ");
+        let mut values =
+            Vec::from_iter(output.lines().filter_map(|line| line.strip_prefix(&prefix)).map(str::to_owned));
         values.sort_unstable();
         Ok(values)
     }

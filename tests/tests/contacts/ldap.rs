@@ -124,7 +124,7 @@ fn numbers_aliases_and_plain_letters_find_their_entry() -> anyhow::Result<()> {
         ADR;TYPE=home:;;Elm Road 1;Lund;;22100;|ADR;TYPE=work:;;Dock 2;Kiel;;;Germany";
     ann.expect(201, &format!("PUT {}contacts/p", ann.home()?), &[], &card("p", "Petra", lines))?;
     let (_, entry) = ann.ldap("ldapsearch", "ldaps", &["-LLL", "-b", "ou=contacts", "(cn=petra)"], "")?;
-    ensure!(between(&entry, "\nmail: ", "\n").first().is_some_and(|first| first == "new@remote.example"), "{entry}");
+    ensure!(entry.lines().find_map(|line| line.strip_prefix("mail: ")) == Some("new@remote.example"), "{entry}");
     let parts = ["street", "l", "postalCode", "co"].map(|name| between(&entry, &format!("\n{name}: "), "\n").join("+"));
     ensure!(parts == ["Dock 2", "Kiel", "", "Germany"], "{entry}");
     Ok(())

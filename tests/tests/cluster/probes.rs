@@ -76,7 +76,8 @@ fn nodes_are_ready_during_an_election_and_unready_without_a_majority() {
         assert!(readiness(node).1.contains("reaches no majority"), "{:?}", readiness(node));
     }
     assert!(lost.elapsed() < Duration::from_secs(15), "{:?}", lost.elapsed());
-    // It remembers the leaders from before its start.
+    // After an orderly stop it has its state and starts without other stores. It remembers the leaders from before.
+    c.terminate().unwrap();
     c.restart().unwrap();
     assert_eq!(readiness(&c).0, 503);
     b.restart().unwrap();

@@ -12,7 +12,6 @@ use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
     model::{directory::Cluster, queries},
-    store::client::StoreClient,
 };
 use securanet_kv::rocks::make_directory;
 use securanet_raft::{Groups, Settings, Stores};
@@ -32,7 +31,6 @@ use crate::{
         enrolment::{Enrolment, gateway_timeout_seconds},
     },
     status::{
-        readiness::StoreReadiness,
         report::Reporter,
         startup::{Startup, Step},
         survey::Survey,
@@ -58,8 +56,6 @@ pub(crate) struct LocalStore {
     pub(crate) cluster: Cluster,
     /// Collects the reports of all stores.
     pub(crate) survey: Survey,
-    /// Whether it can serve.
-    pub(crate) readiness: StoreReadiness,
     /// Its membership in a cluster; none for a single node.
     pub(crate) member: Option<Arc<ClusterMember>>,
 }
@@ -128,9 +124,8 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
-        let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
         tracing::info!(shards, "store open");
-        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, readiness, member })
+        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, member })
     }
 }
 

@@ -15,13 +15,11 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::{
-    account::{Account, flags_of, uid_of},
+    account::Account,
     books,
     folder_names::Folders,
     local::EXPORTED,
-    maildir::{
-        DOVECOT_KEYWORDS, DOVECOT_SUBSCRIPTIONS, Extra, Extras, Keywords, Subscriptions, maildir_flags, without_flags,
-    },
+    maildir::{Extra, Extras, Keywords, Subscriptions, maildir_flags, without_flags},
     progress,
     summary::print_some,
 };
@@ -75,7 +73,7 @@ impl Exporter {
             let name = |folder: &PathBuf| if folder == root { "INBOX".into() } else { file_name(folder) };
             let names: Vec<String> = subscribed.map(|(_, folder)| name(folder)).collect();
             let text = Subscriptions::dovecot_text(names.iter().map(String::as_str));
-            fs::write(root.join(DOVECOT_SUBSCRIPTIONS), text).with_context(place)?;
+            fs::write(root.join("subscriptions"), text).with_context(place)?;
         }
         Ok(made)
     }
@@ -91,9 +89,9 @@ impl Exporter {
             }
             for row in &rows {
                 self.bar.inc(1);
-                let uid = uid_of(row);
+                let uid = row["uid"].as_u64().and_then(|uid| uid.try_into().ok()).unwrap_or(u32::MAX);
                 after = uid;
-                let name = message_name(mailbox, uid);
+                let name = format!("{}.{uid}{EXPORTED}", mailbox["uid_validity"]);
                 if folder.update(&name, row)? {
                     self.skipped += 1;
                     continue;
@@ -122,11 +120,6 @@ impl Exporter {
         );
         Ok(())
     }
-}
-
-/// The file name of a message without its flags.
-pub(super) fn message_name(mailbox: &Value, uid: u32) -> String {
-    format!("{}.{uid}{EXPORTED}", mailbox["uid_validity"])
 }
 
 fn file_name(path: &Path) -> String {
@@ -176,11 +169,12 @@ impl Folder {
 
     /// The path of a message with its flags. Keeps what neither path nor file can hold.
     fn describe(&mut self, name: &str, row: &Value, modified: SystemTime) -> anyhow::Result<PathBuf> {
+        let flags = row["flags"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let known = self.keywords.dovecot_text();
-        let (letters, rest) = maildir_flags(flags_of(row), &mut self.keywords);
+        let (letters, rest) = maildir_flags(flags, &mut self.keywords);
         let keywords = self.keywords.dovecot_text();
         if keywords != known {
-            fs::write(self.path.join(DOVECOT_KEYWORDS), keywords)?;
+            fs::write(self.path.join("dovecot-keywords"), keywords)?;
         }
         let received = (modified != received(row)).then(|| row["internal_date_unix_millis"].as_u64()).flatten();
         let keywords = rest.into_iter().map(str::to_owned).collect();

@@ -8,7 +8,6 @@ mod contacts;
 pub(crate) mod defence;
 mod nodes;
 mod outbound;
-mod recovery;
 mod source;
 mod sts;
 mod tls_reports;

@@ -42,13 +42,10 @@ use securanet_model::{
     request::{Execute, Proposal, Recover, Topic},
 };
 
+use crate::tx::{ReadView, Tx};
 pub use crate::{
     admission::{Admission, admit, delivery_rows},
     keys::Space,
-};
-use crate::{
-    counter_jump::Jump,
-    tx::{ReadView, Tx},
 };
 
 /// A failure after which the replica must stop: if it skipped the entry, replicas would differ.
@@ -135,10 +132,7 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         Command::Queue(command) if !in_directory => Reply::Queue(queue::apply(tx, clock, command)?),
         Command::Outbound(command) if !in_directory => Reply::Outbound(queue::outbound::apply(tx, clock, command)?),
         Command::Recover(command) if in_directory == matches!(command, Recover::Directory { .. }) => {
-            recover::apply(tx, clock, Jump::FIXED, command)?
-        }
-        Command::RecoverByClock(copied, command) if in_directory == matches!(command, Recover::Directory { .. }) => {
-            recover::apply(tx, clock, Jump::by_clock(*copied, clock), command)?
+            recover::apply(tx, clock, command)?
         }
         Command::RaiseLevel(to) => Reply::Level(level::raise(tx, *to)?),
         Command::Contacts(owner, book, command) if in_directory == (*owner == Owner::Company) => {
@@ -152,8 +146,7 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         | Command::Deliver(_)
         | Command::Queue(_)
         | Command::Outbound(_)
-        | Command::Recover(_)
-        | Command::RecoverByClock(..) => Reply::WrongGroup,
+        | Command::Recover(_) => Reply::WrongGroup,
     })
 }
 

@@ -12,7 +12,5 @@ mod outbound_sites;
 mod probes;
 mod quarantine;
 mod recover;
-mod restore;
-mod single_node;
 mod sites;
 mod stalled_disk;

@@ -4,6 +4,5 @@
 mod carddav;
 mod cluster;
 mod company;
-mod imports;
 mod ldap;
 mod setup;

@@ -5,6 +5,5 @@ mod alerts;
 mod break_ins;
 mod demo;
 mod growth;
-mod manual_examples;
 mod old_releases;
 mod operating;

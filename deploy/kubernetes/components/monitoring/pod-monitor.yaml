@@ -9,8 +9,6 @@ spec:
   jobLabel: app.kubernetes.io/name
   podMetricsEndpoints:
     - port: probes
-      # The alerts need a sample at least every minute.
-      interval: 30s
       relabelings:
         # The default, the pod's address, changes with each restart.
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}

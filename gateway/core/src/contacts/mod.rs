@@ -12,7 +12,6 @@ mod copy;
 pub mod files;
 mod index;
 pub mod local;
-mod own_card;
 mod photo;
 #[cfg(test)]
 mod tests;
@@ -24,8 +23,7 @@ pub use self::{
     company::{CompanyCard, source_prefix},
     contact::{Contact, Field, Kind},
     copy::{BookCopy, Entry, Position},
-    index::{Index, Needle, comparable, fold},
-    own_card::SETTINGS_BOOK,
+    index::{Index, Needle, fold},
 };
 
 /// Bytes as lower-case hexadecimal digits.

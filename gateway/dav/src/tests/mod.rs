@@ -1,7 +1,6 @@
 //! Requests of one account to the service, through the HTTP server and against the test store.
 
 mod cards;
-mod habits;
 mod properties;
 mod reports;
 

@@ -6,18 +6,14 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, print_rows, say},
+    terminal::{format_times, print_table, say},
 };
 
 /// Actions on bans.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ban {
     /// List the bans that are in force, with their ends and reasons.
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    List,
     /// Refuse new connections from an address or a network on all gateways.
     Add {
         /// An address or a network; an IPv6 address stands for its /64.
@@ -40,11 +36,9 @@ pub(crate) enum Ban {
 /// `securanet ban`
 pub(crate) async fn ban(api: &AdminApi, action: Ban) -> anyhow::Result<()> {
     match action {
-        Ban::List { json } => {
+        Ban::List => {
             let mut rows = api.rows("/v1/bans").await?;
-            if !json {
-                format_times(&mut rows, &["since_unix_millis", "until_unix_millis"]);
-            }
+            format_times(&mut rows, &["since_unix_millis", "until_unix_millis"]);
             let columns = [
                 ("network", "network"),
                 ("since", "since_unix_millis"),
@@ -52,7 +46,7 @@ pub(crate) async fn ban(api: &AdminApi, action: Ban) -> anyhow::Result<()> {
                 ("times", "times"),
                 ("reason", "reason"),
             ];
-            print_rows(&columns, rows, json);
+            print_table(&columns, &rows);
         }
         Ban::Add { network, duration, reason } => {
             let connection = std::env::var("SSH_CONNECTION").unwrap_or_default();

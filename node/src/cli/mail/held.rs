@@ -6,18 +6,14 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, print_rows, say, text},
+    terminal::{format_times, print_table, say, text},
 };
 
 /// Actions on accepted mail that could not be stored in a mailbox.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Held {
     /// List held mail with its recipients and the reason.
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    List,
     /// Try to store a message again.
     Release {
         /// Id of the message, as `held list` shows it.
@@ -36,11 +32,9 @@ pub(crate) enum Held {
 /// `securanet held`
 pub(crate) async fn held(api: &AdminApi, action: Held) -> anyhow::Result<()> {
     match action {
-        Held::List { json } => {
+        Held::List => {
             let mut rows = all_held(api).await?;
-            if !json {
-                format_times(&mut rows, &["since_unix_millis", "queued_unix_millis"]);
-            }
+            format_times(&mut rows, &["since_unix_millis", "queued_unix_millis"]);
             let columns = [
                 ("id", "id"),
                 ("account", "account"),
@@ -51,7 +45,7 @@ pub(crate) async fn held(api: &AdminApi, action: Held) -> anyhow::Result<()> {
                 ("from", "sender"),
                 ("bytes", "size_bytes"),
             ];
-            print_rows(&columns, rows, json);
+            print_table(&columns, &rows);
         }
         Held::Release { id, to } => {
             let path = format!("/v1/held/{}/release", escape(&id));

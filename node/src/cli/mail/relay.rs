@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_rows, say, text},
+    terminal::{print_table, say, text},
 };
 
 /// Actions on permissions to submit mail without authentication.
@@ -38,11 +38,7 @@ pub(crate) enum Relay {
         recipients_per_hour: u32,
     },
     /// List all relay permissions.
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    List,
     /// Remove a relay permission.
     Remove {
         /// Name of the permission.
@@ -67,7 +63,7 @@ pub(crate) async fn relay(api: &AdminApi, action: Relay) -> anyhow::Result<()> {
                 eprintln!("warning: {}", text(warning));
             }
         }
-        Relay::List { json } => {
+        Relay::List => {
             let columns = [
                 ("relay", "name"),
                 ("from", "networks"),
@@ -76,7 +72,7 @@ pub(crate) async fn relay(api: &AdminApi, action: Relay) -> anyhow::Result<()> {
                 ("to (-: all)", "recipient_domains"),
                 ("recipients per hour", "recipients_per_hour"),
             ];
-            print_rows(&columns, api.rows("/v1/relays").await?, json);
+            print_table(&columns, &api.rows("/v1/relays").await?);
         }
         Relay::Remove { name } => {
             api.json(Method::DELETE, &format!("/v1/relays/{}", escape(&name)), None).await?;

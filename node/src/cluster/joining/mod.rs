@@ -4,5 +4,4 @@ pub(crate) mod authority;
 pub(crate) mod enrolment;
 pub(crate) mod join;
 pub(crate) mod renewal;
-pub(super) mod single_node;
 mod two_sites;

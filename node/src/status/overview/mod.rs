@@ -4,7 +4,6 @@
 //! precedence, because only the leader knows which members respond and how far they lag. Gateways send no reports: a gateway
 //! counts as alive while it has a watch stream at any store.
 
-mod gateways;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -14,7 +13,7 @@ use securanet_admin::{ClusterNode, OutboundStatus, ReplicaStatus, ShardStatus, S
 use securanet_gateway::model::{
     GroupId, NodeName, ReplicaId, UnixMillis,
     level::Levels,
-    lifecycle::{Lifecycle, STOP_PERMIT_MILLIS},
+    lifecycle::Lifecycle,
     limits::COMMIT_TIMEOUT_MILLIS,
     nodes::{Node, NodeState},
     outbound::OutboundDepth,
@@ -22,7 +21,6 @@ use securanet_gateway::model::{
 };
 use securanet_raft::{describe_clock_offset, is_wrong_clock, placement::NEAR_ENTRIES};
 
-pub(crate) use self::gateways::Gateways;
 use super::{
     report::{due_seconds, seconds_since},
     survival::{Survival, Voters, survival},
@@ -44,7 +42,6 @@ pub(crate) struct Overview {
     pub(crate) nodes: Vec<ClusterNode>,
     pub(crate) survives: Survives,
     pub(crate) groups: Vec<ShardStatus>,
-    pub(crate) gateways: Gateways,
     /// Problems that an operator must know of, worst first.
     pub(crate) problems: Vec<String>,
 }
@@ -56,10 +53,8 @@ impl Overview {
         let sites = nodes.iter().map(|node| (node.facts.name.to_string(), node.facts.site.to_string())).collect();
         let voters: Vec<Voters> = reported.groups.values().map(|group| reported.voters(group)).collect();
         let groups = reported.groups.values().map(|group| reported.shard(group)).collect();
-        let gateways = Gateways::of(&reported, nodes);
         Self {
-            problems: gateways.problem().into_iter().chain(reported.problems(nodes, lifecycle)).collect(),
-            gateways,
+            problems: reported.problems(nodes, lifecycle),
             nodes: nodes.iter().map(|node| reported.line(node)).collect(),
             survives: survives(survival(&voters, &sites)),
             groups,
@@ -300,19 +295,12 @@ impl<'r> Reported<'r> {
     }
 }
 
-/// What is known of a store that took the permit to stop and is not back; empty for other stores. Its removal cannot be
-/// undone, so that is not suggested while a restart may be in progress.
+/// The remedy for a store that took the permit to stop and is not back; empty for other stores.
 fn not_drained(name: &str, lifecycle: &Lifecycle) -> String {
     let stopped = lifecycle.stopped.iter().find(|(store, _)| store.as_str() == name);
     stopped.map_or_else(String::new, |(_, since)| {
         let seconds = seconds_since(*since);
-        if seconds < STOP_PERMIT_MILLIS / 1000 {
-            return format!(": it stopped {seconds} s ago without a drain and is probably restarting");
-        }
-        format!(
-            ": it stopped {} min ago without a drain; start it, or if it is gone for good, run `securanet node remove {name} --force`",
-            seconds / 60
-        )
+        format!(": it stopped {seconds} s ago without a drain; unless it is restarting, run `securanet node remove {name} --force`")
     })
 }
 
@@ -340,8 +328,7 @@ fn replica_problems(node: &str, group: &GroupReport) -> impl Iterator<Item = Str
     let problem = if let Some(why) = &group.stopped {
         Some(format!("group {id} has stopped on node {node}: {why}"))
     } else if group.is_missing_blobs {
-        // They are counted some time after the snapshot is installed.
-        let blobs = if group.missing_blobs == 0 { "some".to_owned() } else { group.missing_blobs.to_string() };
+        let blobs = group.missing_blobs;
         Some(format!("group {id} is missing {blobs} message parts on node {node}: fetching them from other nodes"))
     } else if !group.replayed && group.leader.is_some() {
         Some(format!("group {id} is still replaying its log on node {node}"))

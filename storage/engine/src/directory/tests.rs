@@ -9,7 +9,6 @@ mod forwarding;
 mod grants;
 mod invariants;
 mod lifecycle;
-mod list_members;
 mod listings;
 mod nodes;
 mod policies;

@@ -1,9 +1,4 @@
 # The address at which other sites reach this site's store.
-apiVersion: kustomize.config.k8s.io/v1alpha1
-kind: Component
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
 resources: [service.yaml]
-patches:
-  # With this label, the component network-policy admits the other sites.
-  - target: {kind: StatefulSet}
-    patch: |
-      - {op: add, path: /spec/template/metadata/labels/securanet~1load-balancer, value: "true"}

@@ -1,1 +1,0 @@
-soft_reject_on_timeout = true;

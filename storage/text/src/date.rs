@@ -169,10 +169,7 @@ impl<'a> Parts<'a> {
             && let Some(minute) = tokens.number_after(b":")
         {
             let second = tokens.number_after(b":").map_or(0, value);
-            // After a comma and a space comes the year.
-            if tokens.rest.get(1).is_some_and(u8::is_ascii_digit) {
-                let _fraction = tokens.number_after(b".,");
-            }
+            let _fraction = tokens.number_after(b".,");
             let hour = value(number);
             let minute = value(minute);
             self.has_invalid_time = hour >= 24 || minute >= 60 || second > 60;

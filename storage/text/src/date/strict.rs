@@ -3,7 +3,7 @@
 //! The words may come in any order: `Tue Jan  2 03:04:05 2024`, `Tue Jan 2 03:04 MET DST 2024`,
 //! `Mon, 2 Jan 24 3:04:05 PM +0100 (CET)`, `2024-01-02T03:04:05Z`. A date without a zone is taken as UTC.
 
-use super::{DateTime, Digits, Parts, Token, Tokens, ZONES, month_at_start, value};
+use super::{DateTime, Digits, Parts, Token, Tokens, ZONES, month_at_start};
 
 const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 /// Zones that RFC 5322 does not define, in hours. Unknown names count as UTC.
@@ -28,13 +28,16 @@ const UNIX_SECONDS_MAX: i64 = 253_402_207_200;
 #[must_use]
 pub fn strict_unix_millis(text: &str) -> Option<u64> {
     let mut found = Found::default();
-    let mut tokens = Tokens::of(text.as_bytes());
-    // What follows a date, such as `remote from host`, is not read.
-    while tokens.next().is_some_and(|token| found.take(token, &mut tokens)) {}
+    // What follows a date, such as a comment or `remote from host`, is not read.
+    for word in text.split([' ', '\t', ',']).filter(|word| !word.is_empty()) {
+        if !found.take(word) {
+            break;
+        }
+    }
     found.unix_millis()
 }
 
-/// The parts of a date up to the first token that belongs to none.
+/// The parts of a date up to the first word that belongs to none.
 #[derive(Default)]
 struct Found<'a> {
     parts: Parts<'a>,
@@ -43,30 +46,71 @@ struct Found<'a> {
 }
 
 impl<'a> Found<'a> {
-    /// False if the token is no part of the date.
-    fn take(&mut self, token: Token<'a>, tokens: &mut Tokens<'a>) -> bool {
+    /// False if the word is no part of the date. Whole words count, so that a range like `10-12 May` is no date.
+    fn take(&mut self, word: &'a str) -> bool {
         let has_time = self.parts.second_of_day.is_some();
-        match token {
-            Token::Number(_) if has_time && self.parts.date().is_some() => return false,
-            Token::Number(number) => self.number(number, tokens),
-            Token::Word(word) => {
-                // The dot of an abbreviation. Between numbers it leaves open which one is the day.
-                tokens.rest = tokens.rest.strip_prefix(b".").unwrap_or(tokens.rest);
-                return self.word(word);
-            }
-            Token::Symbol(sign @ (b'+' | b'-')) if has_time => {
-                self.parts.zone(sign, tokens);
-                self.has_zone = true;
-            }
-            Token::Symbol(symbol) => return b",-/".contains(&symbol),
+        let name = word.trim_end_matches('.');
+        if !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit()) {
+            self.number(word.as_bytes())
+        } else if !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+            self.word(name.as_bytes())
+        } else if let Some((day, time)) = word.split_once('T').filter(|(day, _)| day.len() == 10) {
+            !has_time && self.day(day) && self.time(time.trim_end_matches('Z'))
+        } else if word.starts_with(['+', '-']) {
+            has_time && self.offset(word)
+        } else if word.contains(':') {
+            !has_time && self.time(word)
+        } else {
+            self.day(word)
         }
+    }
+
+    fn number(&mut self, number: Digits<'a>) -> bool {
+        if self.parts.second_of_day.is_some() && self.parts.date().is_some() {
+            return false;
+        }
+        let lacks_day = self.parts.numbers.iter().all(|number| number.len() > 2);
+        // Some programs write the day or the year 0.
+        self.parts.numbers.push(match number {
+            b"0" | b"00" if lacks_day => b"1",
+            b"0000" if !lacks_day => b"0001",
+            _ => number,
+        });
+        self.parts.numbers.len() <= 3
+    }
+
+    /// `2024-01-02`, `2024/01/02` and `02-Jan-2024`.
+    fn day(&mut self, word: &'a str) -> bool {
+        let parts: Vec<_> = word.split(['-', '/']).collect();
+        self.parts.numbers.is_empty()
+            && self.parts.month.is_none()
+            && parts.len() == 3
+            && parts.iter().all(|part| part.bytes().all(|byte| byte.is_ascii_alphanumeric()) && self.take(part))
+    }
+
+    /// `3:04`, `03:04:05` and `03:04:05.678`, each with an offset after it.
+    fn time(&mut self, word: &'a str) -> bool {
+        let (clock, offset) = word.split_at(word.find(['+', '-']).unwrap_or(word.len()));
+        let is_number = |part: &str| part.split('.').next().is_some_and(|digits| digits.parse::<u32>().is_ok());
+        let mut tokens = Tokens::of(clock.as_bytes());
+        let Some(Token::Number(hour)) = tokens.next() else { return false };
+        if !tokens.rest.starts_with(b":") || !clock.split(':').take(3).all(is_number) {
+            return false;
+        }
+        self.parts.number(hour, &mut tokens);
+        self.parts.has_invalid_time |= !offset.is_empty() && !self.offset(offset);
         true
     }
 
-    fn number(&mut self, number: Digits<'a>, tokens: &mut Tokens<'a>) {
-        // Some programs write the day 0.
-        let is_day_zero = self.parts.numbers.is_empty() && value(number) == 0 && !tokens.rest.starts_with(b":");
-        self.parts.number(if is_day_zero { b"1" } else { number }, tokens);
+    /// `+0100` or `-03:30`.
+    fn offset(&mut self, word: &'a str) -> bool {
+        let [sign, digits @ ..] = word.as_bytes() else { return false };
+        let is_offset = digits.iter().filter(|byte| **byte != b':').map(u8::is_ascii_digit).eq([true; 4]);
+        if is_offset {
+            self.parts.zone(*sign, &mut Tokens::of(digits));
+            self.has_zone = true;
+        }
+        is_offset
     }
 
     fn word(&mut self, word: &[u8]) -> bool {
@@ -87,7 +131,7 @@ impl<'a> Found<'a> {
                 self.parts.zone_minutes = known.map_or(0, |(_, hours)| hours * 60);
             }
         } else {
-            return word == b"T" && self.parts.date().is_some();
+            return false;
         }
         true
     }
@@ -134,6 +178,10 @@ mod tests {
             "02-Jan-2024 03:04:05 +0000",
             "Tue. Jan. 2 03:04:05, 2024",
             "Tue Jan 2 03:04:05 2024 17",
+            "Tue Jan 2 03:04:05,2024",
+            "Tue Jan 2 04:04:05:123 +0100 2024",
+            "03:04:05 02-Jan-2024",
+            "2 Jan 2024 04:04:05 +0100 - 5",
             "Tue, 2 Jan 2024 04:04:05 +0100 EET",
         ] {
             assert_eq!(strict_unix_millis(text), Some(EXPECTED), "{text}");
@@ -154,6 +202,14 @@ mod tests {
             "Jan 2 2024",
             "Jan 2 2024 17 10:30",
             "Jan 2 10:30 5",
+            "May 10 - 12, 9:00 to 17:00",
+            "10-12 May, 9:00 daily",
+            "Monday - Friday, May 10-14, 9:00 am",
+            "9:00 AM - 5:00 PM, Jan 2, 2024 we are closed",
+            "- Jan 2, 2024 10:30",
+            "Jan 2, 2024, 10:00: hello",
+            "Monday (next week) 2 Jan 2024 10:00 we are closed",
+            "2024.1.2 03:04",
             "jan@example.org 2 10:30 2024",
             "Tue Jan 32 03:04:05 2024",
             "the office Tue Jan 2 03:04:05 2024",

@@ -178,7 +178,8 @@ fn p7_deferred_mail_is_retried_four_times_and_bounces_once() {
     for part in ["Return-Path: <>", "Auto-Submitted: auto-replied", "Action: failed", "mailbox is busy, come again"] {
         assert!(bounce.contains(part), "no {part:?} in:\n{bounce}");
     }
-    assert_eq!((queue(&server, &[]).len(), remote.transactions()), (0, 5));
+    wait_until("the queue is empty", || queue(&server, &[]).is_empty());
+    assert_eq!(remote.transactions(), 5);
     remote.set_behaviour(|_| Behaviour::Reply(Stage::Rcpt, "550 5.1.1 no such person here"));
     assert_eq!((bounces_before_a_later_one(&server), remote.transactions()), (1, 6));
 }

@@ -20,11 +20,11 @@ DEMO_DIR ?= $(HOME)/.local/share/securanet-demo
 BUILD_PACKAGES := gcc g++ make python3 libclang1-14 libclang-common-14-dev
 LINT_PACKAGES := shellcheck mypy python3-venv
 TEST_PACKAGES := curl swaks libnet-ssleay-perl isync fetchmail mutt strace libpython3.11-testsuite openssl procps \
-	util-linux bsdutils iproute2 libfaketime ldap-utils
+	jq util-linux bsdutils iproute2 libfaketime ldap-utils python3-vobject
 # dpkg-shlibdeps and strip.
 PACKAGE_PACKAGES := dpkg-dev binutils
 # The tree in which the package is installed, the engine that runs the image, and the tools of tests/rivals/kubernetes.
-SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv
+SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv skopeo
 
 .PHONY: help demo sites release test test-system bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint lint-scripts docs build rocksdb build-deps test-deps system-test-deps
 

@@ -20,10 +20,11 @@ class File:
     link: str | None = None
     mode: int = 0o644
     owner: int = 0
+    group: int = 0
 
     def header(self, path):
         header = tarfile.TarInfo(path)
-        header.mode, header.uid, header.gid = self.mode, self.owner, self.owner
+        header.mode, header.uid, header.gid = self.mode, self.owner, self.group
         if self.link is not None:
             header.type, header.linkname, header.mode = tarfile.SYMTYPE, self.link, 0o777
         elif self.content is None:
@@ -34,7 +35,7 @@ class File:
 
 
 def folder(mode=0o755, owner=0):
-    return File(mode=mode, owner=owner)
+    return File(mode=mode, owner=owner, group=owner)
 
 
 def tar(files):

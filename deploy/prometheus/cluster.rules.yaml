@@ -1,16 +1,42 @@
 # Alerts for the stores of a cluster. `severity: page`: mail is not delivered, or one more failure would stop it; `ticket`
 # can wait for office hours. Remedies: the page of the manual in `runbook`.
+#
+# Each store exports the state of the whole cluster, so the rules also suit a Prometheus for each site.
 groups:
   - name: securanet-cluster
     rules:
       - alert: SecuranetGroupWithoutLeader
-        expr: max by (group) (securanet_group_leader) == 0
+        expr: >-
+          max by (group) (securanet_group_leader) == 0
+          unless max by (group) (securanet_cluster_group_has_leader) == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "group {{ $labels.group }} has no leader: its mail is refused temporarily"
           action: "Start the nodes that `securanet status` reports as unreachable. If they are lost for good, use `securanet group recover`."
           runbook: troubleshooting.md#failed-shard
+      # The stores report it, because the targets of gateways vanish when they are scaled to zero. With the 30 seconds between
+      # two counts, and a minute each between scrapes and evaluations, it fires within five minutes.
+      - alert: SecuranetNoGateway
+        expr: max(securanet_cluster_gateways) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "no gateway runs: no mail is received, read or sent"
+          action: "Start a gateway. If they run, their log says why they cannot join or reach the stores."
+          runbook: monitoring.md#no-gateway
+      # A site that has had no gateway for a day is not meant to have one.
+      - alert: SecuranetSiteWithoutGateway
+        expr: >-
+          max by (at) (securanet_cluster_site_gateways) == 0
+          and max by (at) (max_over_time(securanet_cluster_site_gateways[1d])) > 0
+          unless on () max(securanet_cluster_gateways) == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "no gateway runs at site {{ $labels.at }}: clients must use the other sites"
+          action: "Start a gateway there, or take the site's address out of DNS."
+          runbook: monitoring.md#no-gateway
       - alert: SecuranetMemberSilent
         expr: max by (group, member) (securanet_group_member_silent_seconds) > 60
         labels: {severity: page}
@@ -18,18 +44,22 @@ groups:
           summary: "node {{ $labels.member }} does not respond to the leader of group {{ $labels.group }}"
           action: "Check the node and its network connection. `securanet status` shows which further failures the cluster survives."
           runbook: monitoring.md#node-down
-      # A cluster of one or two stores never survives the loss of one: omit this rule there.
+      # A cluster of one or two stores never survives the loss of one. After the removal of a third, this fires for a day.
       - alert: SecuranetNoNodeMayBeLost
-        expr: max by (loss) (securanet_survives{loss="node"}) == 0
+        expr: >-
+          max by (loss) (securanet_survives{loss="node"}) == 0
+          unless on () max(max_over_time(securanet_cluster_stores[1d])) < 3
         for: 10m
         labels: {severity: page}
         annotations:
           summary: "the cluster does not survive the loss of any one store"
           action: "`securanet status` names the nodes that must not fail now, and the problems of the others."
           runbook: cluster.md#failures-that-a-cluster-survives
-      # A cluster of one or two sites does not survive the loss of any site, unless a third site has a voter.
+      # The same for a cluster whose stores are at one or two sites.
       - alert: SecuranetNoSiteMayBeLost
-        expr: max by (loss) (securanet_survives{loss="site"}) == 0
+        expr: >-
+          max by (loss) (securanet_survives{loss="site"}) == 0
+          unless on () max(max_over_time(securanet_cluster_store_sites[1d])) < 3
         for: 30m
         labels: {severity: ticket}
         annotations:

@@ -14,7 +14,7 @@ groups:
           runbook: monitoring.md#node-down
       - alert: SecuranetNoStoreReports
         expr: absent(securanet_group_leader)
-        for: 5m
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "no store exports metrics: no other alert about mail can fire"
@@ -22,7 +22,7 @@ groups:
           runbook: monitoring.md#node-down
       - alert: SecuranetNoTargets
         expr: absent(up{job="securanet"})
-        for: 5m
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "Prometheus has no targets in the job `securanet`: nothing is monitored"

@@ -44,9 +44,12 @@ groups:
           action: "See `securanet queue list` by destination and sender: a mass mailing, a stolen account, or a large destination that is down."
           runbook: sending.md#queue-and-retries
       - alert: SecuranetQueueStandsStill
+        # Another site may make the attempts: then the stores see claimed recipients, or none that are overdue.
         expr: >-
           sum(max by (group) (securanet_outbound_recipients{state="waiting"})) > 1000
-          and sum(increase(securanet_outbound_attempts_total[30m])) == 0
+          unless sum(increase(securanet_outbound_attempts_total[30m])) > 0
+          unless max(max_over_time(securanet_outbound_recipients{state="taken"}[30m])) > 0
+          unless max(securanet_outbound_oldest_due_seconds) < 60
         for: 15m
         labels: {severity: page}
         annotations:

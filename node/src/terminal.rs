@@ -81,6 +81,24 @@ pub(crate) fn print_table(columns: &[(&str, &str)], rows: &[Value]) {
     println!("{}", table(columns, rows));
 }
 
+/// Prints a response of the admin API for scripts.
+pub(crate) fn print_json(value: &Value) {
+    println!("{value:#}");
+}
+
+/// Prints the rows of a listing as a JSON array with all their fields, or as a [`table`].
+pub(crate) fn print_rows(columns: &[(&str, &str)], rows: Vec<Value>, as_json: bool) {
+    if as_json { print_json(&Value::Array(rows)) } else { print_table(columns, &rows) }
+}
+
+/// Asks a question on standard error. Only `y` and `yes` agree; the end of the input does not.
+pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
+    eprint!("{} [y/N] ", visible(question));
+    let mut answer = String::new();
+    std::io::stdin().lock().read_line(&mut answer)?;
+    Ok(["y", "yes"].iter().any(|word| answer.trim().eq_ignore_ascii_case(word)))
+}
+
 /// Reads a password: from the terminal twice, or one line from standard input.
 pub(crate) fn read_password() -> anyhow::Result<String> {
     let stdin = std::io::stdin();

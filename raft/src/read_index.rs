@@ -106,7 +106,7 @@ impl Group {
         let reached = position.wait_for(|position| position.applied.is_some_and(|id| id.index >= index));
         match timeout_at(until, reached).await {
             Ok(reached) => reached.map(drop).map_err(|_| self.stopped()),
-            Err(_) => Err(self.behind("this replica has not applied entry", &index.to_string())),
+            Err(_) => Err(self.behind(index)),
         }
     }
 
@@ -124,13 +124,13 @@ impl Group {
             let why = match timeout_at(until, asked).await {
                 Ok(Ok(index)) => return Ok(index),
                 Ok(Err(why)) => why,
-                Err(_) => return Err(self.behind("no read index from its leader", "no reply in time")),
+                Err(_) => return Err(self.without_leader("no reply in time")),
             };
             if self.has_stopped() {
                 return Err(self.stopped());
             }
             if timeout_at(until, pauses.wait(self)).await.is_err() {
-                return Err(self.behind("no read index from its leader", &why));
+                return Err(self.without_leader(&why));
             }
         }
     }
@@ -188,9 +188,17 @@ impl Group {
         since.is_some_and(|since| since.elapsed() < age)
     }
 
-    fn behind(&self, what: &str, why: &str) -> StoreError {
+    fn without_leader(&self, why: &str) -> StoreError {
         StoreError::Unavailable(format!(
-            "group {} is still catching up after {} s: {what}: {why}",
+            "no leader of group {} with a majority responded within {} s: {why}",
+            self.id(),
+            CATCH_UP.as_secs()
+        ))
+    }
+
+    fn behind(&self, index: u64) -> StoreError {
+        StoreError::Unavailable(format!(
+            "group {} is still catching up after {} s: this replica has not applied entry {index}",
             self.id(),
             CATCH_UP.as_secs()
         ))

@@ -21,7 +21,9 @@ use openraft::{EntryPayload, entry::RaftEntry};
 use securanet_engine::Space;
 use securanet_kv::{Direction, Durability, KeyValue, WriteBatch};
 use securanet_model::{
-    AccountId, Command, Execute, GroupId, ReplicaId, RequestId, UnixMillis, record,
+    AccountId, Command, Execute, GroupId, ReplicaId, RequestId, UnixMillis,
+    level::Level,
+    record,
     report::LogPosition,
     request::{Proposal, Recover},
 };
@@ -141,6 +143,8 @@ struct OnDisk {
     applied: Option<LogId>,
     membership: Membership,
     clock: Option<UnixMillis>,
+    /// The level after all entries of its log.
+    level: Level,
     fenced: BTreeSet<u64>,
     space: Space,
     is_missing_blobs: bool,
@@ -172,6 +176,7 @@ impl OnDisk {
         let fence: Option<FenceRow> = row(log, group, "fence", &format::fence_key(group))?;
         let space = Space { group, generation };
         let clock = securanet_engine::clock(&*state.snapshot(), space);
+        let level = securanet_engine::level(&*state.snapshot(), space);
         let log_has = |id: LogId| Ok::<_, RaftError>(log.get(&format::entry_key(group, id.index))?.is_some());
         let log_ends_early = match applied {
             Some(applied) => purged < Some(applied) && !log_has(applied)?,
@@ -185,6 +190,7 @@ impl OnDisk {
             applied,
             membership,
             clock: clock.map_err(|error| RaftError::Engine { group, error })?,
+            level: level.map_err(|error| RaftError::Engine { group, error })?,
             fenced: fence.map(|fence| fence.replicas).unwrap_or_default(),
             space,
             is_missing_blobs: is_missing_blobs == Some(generation),
@@ -217,7 +223,15 @@ impl OnDisk {
         self.last = Some(id);
         match &entry.payload {
             EntryPayload::Blank => {}
-            EntryPayload::Normal(proposed) => self.clock = self.clock.max(Some(proposed.proposal()?.stamp)),
+            EntryPayload::Normal(proposed) => {
+                let proposal = proposed.proposal()?;
+                self.clock = self.clock.max(Some(proposal.stamp));
+                for command in proposal.requests.iter().flat_map(|request| &request.commands) {
+                    if let Command::RaiseLevel(level) = command {
+                        self.level = self.level.max(*level);
+                    }
+                }
+            }
             EntryPayload::Membership(members) => self.membership = Membership::new(Some(id), members.clone()),
         }
         Ok(())
@@ -285,12 +299,21 @@ impl OnDisk {
         for command in self.commands(stores, consent, shards)? {
             let request = RequestId::new(runtime::fresh_id());
             let deadline = stamp.plus_millis(DEADLINE_MILLIS);
-            let request = Execute { group, request, deadline, commands: vec![Command::Recover(command)] };
+            let request = Execute { group, request, deadline, commands: vec![self.at_level(command, stamp)] };
             let proposal = Proposal { stamp, requests: vec![request] };
             let record = record::encode(&proposal).into();
             append(EntryPayload::Normal(Proposed::new(proposal, record)));
         }
         Ok(())
+    }
+
+    /// The command in the best form that all replicas of the group know.
+    fn at_level(&self, command: Recover, stamp: UnixMillis) -> Command {
+        if self.level >= Level::RECOVERY_BY_CLOCK {
+            Command::RecoverByClock(self.clock.unwrap_or(stamp), command)
+        } else {
+            Command::Recover(command)
+        }
     }
 
     /// The commands that the group has to apply. Accounts that exist only in later log entries are in one of the ranges

@@ -57,7 +57,7 @@ impl Router {
 
     /// Commits a request, after leasing its blobs: an entry in the log means that they are here.
     pub(crate) async fn execute_here(&self, group: &Group, request: Execute, from: Option<&str>) -> Outcome {
-        if request.commands.iter().any(|command| matches!(command, Command::Recover(_))) {
+        if request.commands.iter().any(|command| matches!(command, Command::Recover(_) | Command::RecoverByClock(..))) {
             return Err(StoreError::Internal("only `securanet group recover` can recover a group".to_owned()));
         }
         // Before the blobs: they may be at the leader, and only there.

@@ -41,7 +41,7 @@ pub fn start(accounts: &[&str]) -> anyhow::Result<Server> {
 /// The same with other options.
 pub fn start_with(options: Options, accounts: &[&str]) -> anyhow::Result<Server> {
     let server = Server::start_with(options, accounts)?;
-    wait("all groups have the newest level", || Ok(server.log().contains("upgrade complete")))?;
+    wait("all groups have the newest level", || Ok(server.log().contains("all groups have the newest level")))?;
     await_listed(&server, &address(accounts[accounts.len() - 1]))?;
     Ok(server)
 }
@@ -209,7 +209,9 @@ impl<'s> Client<'s> {
     pub fn search(&self, filter: &str, attribute: &str) -> anyhow::Result<Vec<String>> {
         let (code, output) = self.ldap("ldapsearch", "ldaps", &["-LLL", "-b", "ou=contacts", filter, attribute], "")?;
         ensure!(code == 0, "{filter}: {output}");
-        let mut values = between(&output, &format!("\n{attribute}: "), "\n");
+        let prefix = format!("{attribute}: ");
+        let mut values =
+            Vec::from_iter(output.lines().filter_map(|line| line.strip_prefix(&prefix)).map(str::to_owned));
         values.sort_unstable();
         Ok(values)
     }

@@ -21,7 +21,7 @@ use crate::{
 /// The first words of podman. The caller may have no permission to raise the limits of processes.
 const RUN: [&str; 4] = ["run", "--rm", "--network=host", "--ulimit=host"];
 /// As Kubernetes runs containers at the pod security level "restricted", with a read-only root.
-pub(crate) const RESTRICTED: [&str; 4] =
+const RESTRICTED: [&str; 4] =
     ["--read-only", "--read-only-tmpfs=false", "--cap-drop=all", "--security-opt=no-new-privileges"];
 
 /// An archive in the OCI image layout, and its unpacked content.
@@ -202,7 +202,7 @@ fn mount(options: &[&str], at: &Path) -> anyhow::Result<()> {
 }
 
 /// Podman with everything that it stores in this directory.
-pub(crate) fn podman_options(directory: &Path) -> Vec<String> {
+fn podman_options(directory: &Path) -> Vec<String> {
     let folders = ["root", "runroot", "tmpdir"];
     let folders = folders.map(|option| format!("--{option}={}", directory.join("podman").join(option).display()));
     // crun refuses cgroups that runc accepts, and there is neither systemd nor a journal.

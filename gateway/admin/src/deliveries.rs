@@ -1,8 +1,11 @@
-//! Finds delivered messages by Message-ID in the mailboxes that an address resolves to.
+//! Finds delivered messages by Message-ID or log id in the mailboxes that an address resolves to.
 //!
 //! Mail for local mailboxes is not in the outbound queue, so no delivery history is stored for it. But each message
 //! begins with Return-Path, Delivered-To and Received. The newest [`MESSAGES_MAX`] messages of each mailbox are
 //! searched, at most [`SEARCHED_MAX`] in total; the response says whether the search was complete.
+//!
+//! The log id, which the `250` reply has too, is only in a message's Received field. It contains its creation time, so only
+//! the content of the messages that were received closest to that time is read.
 //!
 //! Messages that were deleted, redirected to another server by a rule of the account's owner, or refused are not found;
 //! the log has them.
@@ -10,7 +13,7 @@
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{
-        Address, MailboxId, Uid,
+        Address, MailboxId, MailboxName, Uid,
         account::{AccountRef, MailboxInfo, Message, UidSet},
         directory::{LocalRecipient, Resolution},
         queries, record,
@@ -21,7 +24,12 @@ use securanet_gateway::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Problem, input::QueryParams, names};
+use crate::{
+    Api, ApiError, Problem,
+    input::QueryParams,
+    names,
+    queue::{CLOCK_SKEW_MILLIS, log_id_created},
+};
 
 /// Messages searched in one mailbox.
 const MESSAGES_MAX: u32 = 5000;
@@ -33,6 +41,8 @@ const ACCOUNTS_MAX: usize = 20;
 const PAGE_ROWS: u32 = 500;
 /// Messages returned.
 const FOUND_MAX: usize = 100;
+/// Messages whose header is read for a log id. Each takes two round trips to a store.
+const OPENED_MAX: usize = 200;
 /// Bytes read from the start of a message. They include the fields of final delivery and our Received field.
 const HEADER_BYTES_MAX: u64 = 8 * 1024;
 
@@ -74,7 +84,7 @@ pub(crate) struct DeliveryView {
     received: Option<String>,
 }
 
-/// Finds messages by Message-ID in the mailboxes that an address resolves to.
+/// Finds messages by Message-ID, or by the id of the `250` reply and the log, in the mailboxes that an address resolves to.
 #[utoipa::path(get, path = "/v1/deliveries", params(("message_id" = String, Query), ("to" = String, Query)),
     responses((status = 200, body = Deliveries), (status = 404, body = Problem)))]
 pub(crate) async fn list(
@@ -84,13 +94,18 @@ pub(crate) async fn list(
     let bare = message_id.trim().trim_start_matches('<').trim_end_matches('>').to_owned();
     let accounts = resolve(&api, &names::existing(&api.client, &to).await?).await?;
     let complete = accounts.len() <= ACCOUNTS_MAX;
-    let mut search = Search { api: &api, bare, left: SEARCHED_MAX, found: Vec::new(), complete };
+    let created = log_id_created(&bare);
+    let mut search =
+        Search { api: &api, bare, created, candidates: Vec::new(), left: SEARCHED_MAX, found: Vec::new(), complete };
     for account in accounts.iter().take(ACCOUNTS_MAX) {
         search.account(account).await?;
     }
+    search.open_candidates().await?;
     if search.found.is_empty() && search.complete {
-        return Err(ApiError::not_found(format!("message {message_id} in a mailbox of {to}"))
-            .remedy("it was deleted, forwarded or refused: search the log for the Message-ID"));
+        return Err(ApiError::not_found(format!("message {message_id} in a mailbox of {to}")).remedy(
+            "it is still queued, had other recipients, or was quarantined, deleted, forwarded or refused: \
+                     search the log for this id",
+        ));
     }
     Ok(Json(Deliveries { found: search.found, complete: search.complete }))
 }
@@ -109,12 +124,39 @@ async fn resolve(api: &Api, address: &Address) -> Result<Vec<LocalRecipient>, Ap
 
 struct Search<'a> {
     api: &'a Api,
-    /// The Message-ID without its angle brackets.
+    /// The Message-ID without its angle brackets, or the log id.
     bare: String,
+    /// For a log id: its creation time.
+    created: Option<u64>,
+    /// For a log id: the messages that are not older than it.
+    candidates: Vec<Located>,
     /// Messages that may still be searched.
     left: u32,
     found: Vec<DeliveryView>,
     complete: bool,
+}
+
+/// A message without its summary, and where it is.
+struct Located {
+    account: Address,
+    location: AccountLocation,
+    mailbox: MailboxName,
+    message: Message,
+}
+
+impl Located {
+    fn view(&self, start: &[u8]) -> DeliveryView {
+        DeliveryView {
+            account: self.account.to_string(),
+            mailbox: self.mailbox.to_string(),
+            uid: self.message.state.uid.get(),
+            size_bytes: self.message.size_bytes,
+            saved_unix_millis: self.message.saved_date.get(),
+            return_path: field(start, "Return-Path"),
+            delivered_to: field(start, "Delivered-To"),
+            received: field(start, "Received"),
+        }
+    }
 }
 
 impl Search<'_> {
@@ -145,61 +187,74 @@ impl Search<'_> {
             }
             let first = last.saturating_sub(PAGE_ROWS - 1).max(1);
             let uids = UidSet::from_ranges([(Uid::new(first), Uid::new(last))]);
-            let (count, matching) = self.matching(location, mailbox.id, uids).await?;
-            seen += count;
+            let messages = self.messages(location, mailbox.id, uids).await?;
+            seen += messages.len() as u64;
             // Counted as a full page, so that gaps between UIDs are bounded too.
             here = here.saturating_sub(PAGE_ROWS);
             self.left = self.left.saturating_sub(PAGE_ROWS);
-            for message in matching.iter().rev() {
-                let view = self.view(account, location, mailbox, message).await?;
-                self.found.push(view);
+            for (message, has_id) in messages.into_iter().rev() {
+                let received = message.internal_date.get().saturating_add(CLOCK_SKEW_MILLIS);
+                let located =
+                    || Located { account: account.address.clone(), location, mailbox: mailbox.name.clone(), message };
+                if has_id {
+                    let located = located();
+                    let start = self.start_of(&located).await?;
+                    self.found.push(located.view(&start));
+                } else if self.created.is_some_and(|created| created <= received) {
+                    self.candidates.push(located());
+                }
             }
             last = first - 1;
         }
         Ok(())
     }
 
-    /// Number of messages in a range of UIDs, and those with the Message-ID, without their summaries.
-    async fn matching(
+    /// The messages in a range of UIDs without their summaries, each with whether it has the Message-ID.
+    async fn messages(
         &self,
         location: AccountLocation,
         mailbox: MailboxId,
         mut uids: UidSet,
-    ) -> Result<(u64, Vec<Message>), ApiError> {
-        let mut count = 0;
-        let mut matching = Vec::new();
+    ) -> Result<Vec<(Message, bool)>, ApiError> {
+        let mut all = Vec::new();
         while !uids.is_empty() {
             let page = queries::page_of_messages(mailbox, uids.clone(), true);
             let messages = self.api.client.read_account(location, page).await??;
             let Some(last) = messages.last() else { break };
             uids = uids.above(last.state.uid);
-            count += messages.len() as u64;
-            let of_it = messages.into_iter().filter(|message| is_of(message, &self.bare));
-            matching.extend(of_it.map(|message| Message { summary: None, ..message }));
+            all.extend(messages.into_iter().map(|message| {
+                let has_id = is_of(&message, &self.bare);
+                (Message { summary: None, ..message }, has_id)
+            }));
         }
-        Ok((count, matching))
+        Ok(all)
     }
 
-    async fn view(
-        &self,
-        account: &LocalRecipient,
-        location: AccountLocation,
-        mailbox: &MailboxInfo,
-        message: &Message,
-    ) -> Result<DeliveryView, ApiError> {
-        let content = self.api.client.store().open(location.group, location.account, message.state.email).await?;
-        let start = content.read(0..content.size_bytes().min(HEADER_BYTES_MAX)).await?;
-        Ok(DeliveryView {
-            account: account.address.to_string(),
-            mailbox: mailbox.name.to_string(),
-            uid: message.state.uid.get(),
-            size_bytes: message.size_bytes,
-            saved_unix_millis: message.saved_date.get(),
-            return_path: field(&start, "Return-Path"),
-            delivered_to: field(&start, "Delivered-To"),
-            received: field(&start, "Received"),
-        })
+    /// Looks for the log id in the Received fields of the candidates, those closest to its time first.
+    async fn open_candidates(&mut self) -> Result<(), ApiError> {
+        let Some(created) = self.created else { return Ok(()) };
+        let mut candidates = std::mem::take(&mut self.candidates);
+        candidates.sort_by_key(|candidate| candidate.message.internal_date.get().abs_diff(created));
+        self.complete &= candidates.len() <= OPENED_MAX;
+        for candidate in candidates.iter().take(OPENED_MAX) {
+            let start = self.start_of(candidate).await?;
+            if fields(&start, "Received").iter().any(|received| has_log_id(received, &self.bare)) {
+                self.found.push(candidate.view(&start));
+            }
+        }
+        Ok(())
     }
+
+    async fn start_of(&self, Located { location, message, .. }: &Located) -> Result<Vec<u8>, ApiError> {
+        let content = self.api.client.store().open(location.group, location.account, message.state.email).await?;
+        Ok(content.read(0..content.size_bytes().min(HEADER_BYTES_MAX)).await?.to_vec())
+    }
+}
+
+/// Whether the value of a Received field has this `id` clause (RFC 5321 4.4).
+fn has_log_id(received: &str, id: &str) -> bool {
+    let words: Vec<_> = received.split([' ', ';']).collect();
+    words.windows(2).any(|pair| pair[0] == "id" && pair[1].eq_ignore_ascii_case(id))
 }
 
 fn is_of(message: &Message, bare: &str) -> bool {
@@ -214,13 +269,16 @@ fn is_of(message: &Message, bare: &str) -> bool {
 
 /// Value of the first header field with this name, unfolded.
 fn field(start: &[u8], name: &str) -> Option<String> {
+    fields(start, name).into_iter().next()
+}
+
+/// Values of all header fields with this name, unfolded.
+fn fields(start: &[u8], name: &str) -> Vec<String> {
     let text = String::from_utf8_lossy(start);
-    let header = text.split("\r\n\r\n").next()?.replace("\r\n\t", " ").replace("\r\n ", " ");
-    let value = header.split("\r\n").find_map(|line| {
-        let (found, value) = line.split_once(':')?;
-        found.eq_ignore_ascii_case(name).then(|| value.trim().to_owned())
-    });
-    value.map(|value| value.chars().filter(|character| !character.is_control()).collect())
+    let header = text.split("\r\n\r\n").next().unwrap_or_default().replace("\r\n\t", " ").replace("\r\n ", " ");
+    let all = header.split("\r\n").filter_map(|line| line.split_once(':'));
+    let named = all.filter(|(found, _)| found.eq_ignore_ascii_case(name));
+    named.map(|(_, value)| value.trim().chars().filter(|character| !character.is_control()).collect()).collect()
 }
 
 #[cfg(test)]

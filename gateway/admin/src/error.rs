@@ -88,7 +88,12 @@ impl From<StoreError> for ApiError {
             StoreError::TooLarge { .. } => Self::new(StatusCode::PAYLOAD_TOO_LARGE, &error)
                 .remedy("raise `message_size_bytes_max` in the node file, or skip this message"),
             StoreError::DiskFull { .. } => Self::new(StatusCode::INSUFFICIENT_STORAGE, &error),
-            StoreError::Unavailable(_) | StoreError::Draining | StoreError::Busy | StoreError::NotLeader { .. } => {
+            // Such a request has already waited longer than an election takes.
+            StoreError::Unavailable(_) => Self::new(StatusCode::SERVICE_UNAVAILABLE, &error).remedy(
+                "run `securanet status`: a group without a leader needs more than half of its voting stores to run and reach \
+                 each other",
+            ),
+            StoreError::Draining | StoreError::Busy | StoreError::NotLeader { .. } => {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, &error).remedy("try again in a few seconds")
             }
             StoreError::NeedsUpgrade { .. } => Self::new(StatusCode::SERVICE_UNAVAILABLE, &error).remedy(

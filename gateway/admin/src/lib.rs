@@ -29,6 +29,7 @@ mod enrolment;
 mod error;
 mod explain;
 mod forwardings;
+mod gateways;
 mod grants;
 mod guard;
 mod held;
@@ -44,6 +45,7 @@ mod node;
 mod nodes;
 mod passwords;
 mod policies;
+mod postmasters;
 mod probes;
 mod provider_replies;
 mod quarantine;
@@ -58,6 +60,7 @@ mod sources;
 mod tests;
 mod tls_reports;
 mod token;
+mod warnings;
 
 use std::{sync::Arc, time::Duration};
 
@@ -65,11 +68,13 @@ use axum::Router;
 use securanet_gateway::{contacts::AddressBooks, model::queries, source::Sources, store::client::StoreClient};
 
 pub use error::{ApiError, Problem};
+pub use gateways::{GatewayProfile, PublicService};
 pub use guard::Peer;
 pub use hosts::Hosts;
 pub use node::{
     ClusterNode, Finding, Node, NodeStatus, OutboundStatus, ReplicaStatus, ScrubReport, ShardStatus, Survives,
 };
+pub use postmasters::log_postmaster_changes;
 pub use probes::{Probed, serve_probes};
 pub use serve::serve;
 pub use token::Token;

@@ -98,3 +98,32 @@ pub(crate) async fn remove(
     change(&api, DirectoryCommand::DeleteList { address: Address::parse(&address)? }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
+
+/// Adds one member to a distribution list, if it is not a member yet. Concurrent changes of other members are kept.
+#[utoipa::path(put, path = "/v1/lists/{address}/members/{member}",
+    params(("address" = String, Path), ("member" = String, Path)),
+    responses((status = 204), (status = 404, body = Problem), (status = 422, body = Problem)))]
+pub(crate) async fn add_member(
+    State(api): State<Api>,
+    PathParams((address, member)): PathParams<(String, String)>,
+) -> Result<StatusCode, ApiError> {
+    set_member(&api, &address, &member, true).await
+}
+
+/// Removes one member from a distribution list. Concurrent changes of other members are kept.
+#[utoipa::path(delete, path = "/v1/lists/{address}/members/{member}",
+    params(("address" = String, Path), ("member" = String, Path)),
+    responses((status = 204), (status = 404, body = Problem), (status = 422, body = Problem)))]
+pub(crate) async fn remove_member(
+    State(api): State<Api>,
+    PathParams((address, member)): PathParams<(String, String)>,
+) -> Result<StatusCode, ApiError> {
+    set_member(&api, &address, &member, false).await
+}
+
+async fn set_member(api: &Api, address: &str, member: &str, is_member: bool) -> Result<StatusCode, ApiError> {
+    let list = names::existing(&api.client, address).await?;
+    let member = names::existing(&api.client, member).await?;
+    change(api, DirectoryCommand::SetListMember { list, member, is_member }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,5 +1,7 @@
 //! Data that only the node has: status, readiness, metrics and the scrub.
 
+use std::collections::BTreeMap;
+
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{GroupId, ReplicaId, StoreError},
@@ -8,7 +10,10 @@ use securanet_gateway::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Problem, compromise, sources};
+use crate::{
+    Api, ApiError, GatewayProfile, Problem, compromise, sources,
+    warnings::{Review, Status},
+};
 
 /// Interface to the node that serves the API.
 pub trait Node: Send + Sync + 'static {
@@ -28,6 +33,10 @@ pub trait Node: Send + Sync + 'static {
     fn votes_of(&self, replica: ReplicaId) -> BoxFuture<'_, Result<Vec<u32>, String>>;
     /// Transfers leadership of a group from this node to another replica, and waits until that replica leads.
     fn hand_over(&self, group: GroupId, to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>>;
+    /// The gateways that are connected to this store, by name; the error names one whose profile is invalid.
+    fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
+        Ok(BTreeMap::new())
+    }
 }
 
 /// Status of a node.
@@ -202,15 +211,15 @@ pub struct Finding {
 }
 
 /// Shows the status of the node.
-#[utoipa::path(get, path = "/v1/status", responses((status = 200, body = NodeStatus), (status = 500, body = Problem)))]
-pub(crate) async fn status(State(api): State<Api>) -> Result<Json<NodeStatus>, ApiError> {
+#[utoipa::path(get, path = "/v1/status", responses((status = 200, body = Status), (status = 500, body = Problem)))]
+pub(crate) async fn status(State(api): State<Api>) -> Result<Json<Status>, ApiError> {
     let of_sources =
         async { if api.sources.is_some() { sources::problems::all(&api.client).await } else { Vec::new() } };
-    let (status, of_sources, of_accounts) =
-        tokio::join!(api.node.status(), of_sources, compromise::problems(&api.client));
+    let (status, of_sources, of_accounts, review) =
+        tokio::join!(api.node.status(), of_sources, compromise::problems(&api.client), Review::read(&api.client));
     let mut status = status.map_err(ApiError::internal)?;
     status.problems.extend(of_sources.into_iter().chain(of_accounts));
-    Ok(Json(status))
+    Ok(Json(Status { node: status, review }))
 }
 
 /// Liveness: 200 while the process runs.

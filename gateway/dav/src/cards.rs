@@ -1,9 +1,11 @@
 //! GET, PUT and DELETE of a card, and the forms in which a client can request one.
 
+use std::cmp::Reverse;
+
 use securanet_gateway::{
     contacts::{
         BookError, from_hex, hex,
-        vcard::{VCard, Version},
+        vcard::{self, VCard, Version},
     },
     model::contacts::{BookCommand, BookRefusal, BookReply, CardTag, Condition},
 };
@@ -29,16 +31,16 @@ fn tags_in(field: &str) -> Vec<CardTag> {
     field.split(',').filter_map(|tag| Some(CardTag(from_hex(tag.trim().trim_matches('"'))?.try_into().ok()?))).collect()
 }
 
-/// The form in which cards are requested (RFC 6352 10.4). By default they are returned as they were stored.
-#[derive(Default)]
+/// The form in which cards are requested (RFC 6352 10.4).
 pub(crate) struct AddressData {
-    version: Option<Version>,
+    version: Version,
     /// Only these properties, each with whether its value is wanted; empty: all.
     properties: Vec<(String, bool)>,
 }
 
 impl AddressData {
-    pub(crate) fn of(element: &Element) -> Result<Self, Refusal> {
+    /// `unnamed`: the version for a request that names none.
+    pub(crate) fn of(element: &Element, unnamed: Version) -> Result<Self, Refusal> {
         let unsupported = || Refusal::carddav("supported-address-data");
         if element
             .attribute("content-type")
@@ -47,37 +49,51 @@ impl AddressData {
         {
             return Err(unsupported());
         }
-        let version =
-            element.attribute("version").map(|version| Version::parse(version).ok_or_else(unsupported)).transpose()?;
+        let version = element.attribute("version").map_or(Some(unnamed), Version::parse).ok_or_else(unsupported)?;
         let property =
             |prop: &Element| Some((prop.attribute("name")?.to_owned(), prop.attribute("novalue") != Some("yes")));
         Ok(Self { version, properties: element.all(CARDDAV, "prop").filter_map(property).collect() })
     }
 
-    /// From the field `Accept`; the first version in it counts.
-    fn accepted(field: &str) -> Self {
-        let versions = field.split([',', ';']).filter_map(|parameter| parameter.trim().strip_prefix("version="));
-        Self {
-            version: versions.filter_map(|version| Version::parse(version.trim_matches('"'))).next(),
-            ..Self::default()
-        }
+    /// From the field `Accept` (RFC 9110 12.5.1): the highest weight counts, then a named version, then the order.
+    fn accepted(field: &str, unnamed: Version) -> Self {
+        let offers = field.to_ascii_lowercase();
+        let best =
+            offers.split(',').filter_map(offer).min_by_key(|(weight, named)| (Reverse(*weight), named.is_none()));
+        Self { version: best.and_then(|(_, named)| named).unwrap_or(unnamed), properties: Vec::new() }
     }
 
-    pub(crate) fn apply(&self, text: String) -> String {
-        if self.version.is_none() && self.properties.is_empty() {
+    /// A whole, well-formed card of the requested version is returned as it was stored.
+    pub(crate) fn apply(&self, text: String, uid: &str) -> String {
+        let text = vcard::in_version(text, self.version, uid);
+        if self.properties.is_empty() {
             return text;
         }
         let Ok(mut card) = VCard::parse(&text) else { return text };
-        let version = self.version.or(card.version()).unwrap_or(Version::Three);
-        if self.properties.is_empty() {
-            return if card.version() == Some(version) { text } else { card.into_text(version) };
-        }
         card.retain(|property| self.properties.iter().any(|(name, _)| property.is_named(name)));
         card.clear_values(|property| {
             self.properties.iter().any(|(name, has_value)| !has_value && property.is_named(name))
         });
-        card.into_text(version)
+        card.into_text(self.version)
     }
+}
+
+/// The weight in thousandths and the version of a media range in lower case, if a card can satisfy it.
+fn offer(range: &str) -> Option<(u16, Option<Version>)> {
+    let mut parts = range.split(';').map(str::trim);
+    if !["text/vcard", "text/x-vcard", "text/directory", "text/*", "*/*"].contains(&parts.next()?) {
+        return None;
+    }
+    let mut weight = 1000;
+    let mut version = None;
+    for (name, value) in parts.filter_map(|parameter| parameter.split_once('=')) {
+        match name.trim() {
+            "version" => version = Some(Version::parse(value.trim().trim_matches('"'))?),
+            "q" if !value.starts_with('1') => weight = format!("{:0<3.3}", value.strip_prefix("0.")?).parse().ok()?,
+            _ => {}
+        }
+    }
+    (weight > 0).then_some((weight, version))
 }
 
 pub(crate) async fn get(
@@ -96,12 +112,13 @@ pub(crate) async fn get(
         Response::new(
             StatusCode::OK,
             MEDIA_TYPE,
-            AddressData::accepted(request.header("accept").unwrap_or_default()).apply(text),
+            AddressData::accepted(request.header("accept").unwrap_or_default(), session.program.version())
+                .apply(text, &entry.card.uid),
         )
     };
     Ok(response
         .with(header::ETAG, &entity_tag(entry.card.tag))
-        .with(header::VARY, "Accept")
+        .with(header::VARY, "Accept, User-Agent")
         .with(header::CACHE_CONTROL, "private, no-cache"))
 }
 

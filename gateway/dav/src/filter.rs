@@ -1,7 +1,7 @@
 //! The filter of an `addressbook-query` (RFC 6352 10.5). Both case maps also ignore accents.
 
 use securanet_gateway::contacts::{
-    Needle, fold,
+    Field, Needle, comparable, fold,
     vcard::{Property, VCard},
 };
 
@@ -110,11 +110,12 @@ impl PropertyTest {
         }
     }
 
-    fn needles(&self) -> Option<Vec<Needle>> {
+    fn needles(&self, property: &str) -> Option<Vec<Needle>> {
         let Self::Text(TextMatch { text, is_negated: false, .. }) = self else { return None };
         // The index has the components apart, without surrounding spaces and without `tel:`.
         let part = text.split([';', ':']).next_back()?.trim();
-        (!"tel".contains(&fold(part))).then(|| vec![Needle::anywhere(&fold(part))])
+        let part = comparable(if property == "TEL" { Field::Phone } else { Field::Name }, part);
+        (!"tel".contains(&part)).then(|| vec![Needle::anywhere(&part)])
     }
 }
 
@@ -148,7 +149,7 @@ impl Filter {
 
     pub(crate) fn needles(&self) -> Option<Vec<Needle>> {
         let of_property = |(name, is_defined, tests): &(String, bool, Tests<PropertyTest>)| {
-            tests.needles(PropertyTest::needles).filter(|_| *is_defined && INDEXED.contains(&name.as_str()))
+            tests.needles(|test| test.needles(name)).filter(|_| *is_defined && INDEXED.contains(&name.as_str()))
         };
         self.0.needles(of_property).map(Needle::merged)
     }

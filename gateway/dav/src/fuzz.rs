@@ -21,7 +21,7 @@ pub fn fuzz_body(data: &[u8]) {
     assert!(
         root.name.space.contains("www.w3.org") || root.name.space.len() > 20 || xml::parse(written.as_bytes()).is_ok()
     );
-    drop(Wanted::of(&root));
+    drop(Wanted::of(crate::habits::Program::Other, &root));
     if let (Some(Ok(filter)), Ok(card)) = (root.child(CARDDAV, "filter").map(Filter::of), VCard::parse(CARD)) {
         let index = Index::of(&card.contact());
         assert!(

@@ -8,6 +8,7 @@ mod cards;
 mod collections;
 mod filter;
 pub mod fuzz;
+mod habits;
 mod multistatus;
 mod path;
 mod properties;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use securanet_gateway::{contacts::AddressBooks, model::contacts::CARD_BYTES_MAX, store::BoxFuture};
 use securanet_web::{Method, Request, Response, Route, Service, StatusCode, header};
 
-use self::{path::Resource, refusal::Refusal, session::Session};
+use self::{habits::Program, path::Resource, refusal::Refusal, session::Session};
 
 /// A multiget of all cards of an account.
 const XML_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -48,23 +49,28 @@ impl Dav {
             // RFC 6764 5; with 301, many clients would repeat a PROPFIND as GET.
             return Ok(Response::empty(StatusCode::TEMPORARY_REDIRECT).with(header::LOCATION, path::ROOT));
         };
-        let session = Session::new(self.books.clone(), login.account.clone());
-        let resource = Resource::parse(request.uri.path(), login.account.id).ok_or(Refusal::NotFound)?;
+        let program = Program::of(request.header("user-agent").unwrap_or_default());
+        let session = Session { books: self.books.clone(), account: login.account.clone(), program };
+        let resource = session.resource(request.uri.path()).ok_or(Refusal::NotFound)?;
         match (request.method.as_str(), &resource) {
             ("OPTIONS", _) => Ok(Response::empty(StatusCode::OK)
                 .with(header::HeaderName::from_static("dav"), "1, 3, addressbook, extended-mkcol, sync-collection")
                 .with(header::ALLOW, METHODS)),
             ("PROPFIND", _) => properties::find(session, resource, request).await,
             ("PROPPATCH", _) => collections::patch(&session, &resource, request).await,
-            ("REPORT", Resource::Book(book) | Resource::Card(book, _)) => reports::run(session, book, request).await,
+            ("REPORT", Resource::Book(book)) => reports::of_book(session, book, request).await,
+            ("REPORT", Resource::Card(book, name)) => reports::of_card(session, book, name, request).await,
             ("REPORT", _) => Err(Refusal::dav("supported-report")),
             ("MKCOL", Resource::Book(book)) => collections::create(&session, book, request).await,
             ("DELETE", Resource::Book(book)) => collections::delete(&session, book).await,
             ("GET" | "HEAD", Resource::Card(book, name)) => cards::get(&session, book, name, request).await,
-            ("GET" | "HEAD", _) => Ok(Response::text(
-                StatusCode::OK,
-                "This is a CardDAV server. Enter this address in your contacts program.",
-            )),
+            ("GET" | "HEAD", _) => {
+                session.check_exists(&resource).await?;
+                Ok(Response::text(
+                    StatusCode::OK,
+                    "This is a CardDAV server. Enter this address in your contacts program.",
+                ))
+            }
             ("PUT", Resource::Card(book, name)) => cards::put(&session, book, name, request).await,
             ("DELETE", Resource::Card(book, name)) => cards::delete(&session, book, name, request).await,
             ("MKCOL", _) => Err(Refusal::carddav("addressbook-collection-location-ok")),

@@ -25,6 +25,11 @@ pub(crate) enum BookPath {
 }
 
 impl BookPath {
+    /// The book with this name among an account's books.
+    pub(crate) fn named(name: &str) -> Self {
+        if name == COMPANY_BOOK { Self::Company } else { Self::Personal(name.to_owned()) }
+    }
+
     /// Its name in the store.
     pub(crate) fn name(&self) -> &str {
         if let Self::Personal(name) = self { name } else { COMPANY_BOOK }
@@ -53,10 +58,7 @@ impl Resource {
             [] | ["dav"] => return Some(Self::Root),
             ["dav", "principals", own] if own == id => return Some(Self::Principal),
             ["dav", "addressbooks", own] if own == id => return Some(Self::Home),
-            ["dav", "addressbooks", own, COMPANY_BOOK, ref rest @ ..] if own == id => (BookPath::Company, rest),
-            ["dav", "addressbooks", own, book, ref rest @ ..] if own == id => {
-                (BookPath::Personal(book.to_owned()), rest)
-            }
+            ["dav", "addressbooks", own, book, ref rest @ ..] if own == id => (BookPath::named(book), rest),
             ["dav", "directory", ref rest @ ..] => (BookPath::Directory, rest),
             _ => return None,
         };

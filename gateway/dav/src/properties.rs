@@ -13,6 +13,7 @@ use securanet_web::{Request, Response, StatusCode, escape};
 
 use crate::{
     cards::{self, AddressData},
+    habits::Program,
     multistatus::{self, Item, propstat, response, status_line},
     path::{BookPath, Resource},
     refusal::Refusal,
@@ -23,6 +24,8 @@ use crate::{
 
 /// Properties in a request; each is repeated for each card.
 const PROPERTIES_MAX: usize = 100;
+/// The property of the home with which Apple's programs mark the user's own card.
+pub(crate) const OWN_CARD: (&str, &str) = (APPLE, "me-card");
 /// What `allprop` and `propname` return.
 const BASIC: [&str; 5] = ["resourcetype", "displayname", "getetag", "getcontenttype", "getcontentlength"];
 
@@ -36,7 +39,7 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub(crate) fn of(request: &Element) -> Result<Self, Refusal> {
+    pub(crate) fn of(program: Program, request: &Element) -> Result<Self, Refusal> {
         let Some(prop) = request.child(DAV, "prop") else {
             let names = BASIC.map(|name| Name::new(DAV, name)).into();
             let has_values = request.child(DAV, "propname").is_none();
@@ -49,7 +52,8 @@ impl Wanted {
         for child in &prop.children {
             names.extend((!names.contains(&child.name)).then(|| child.name.clone()));
         }
-        let data = prop.child(CARDDAV, "address-data").map(AddressData::of).transpose()?;
+        let data =
+            prop.child(CARDDAV, "address-data").map(|data| AddressData::of(data, program.version())).transpose()?;
         Ok(Self { names, is_named: true, has_values: true, data })
     }
 }
@@ -59,7 +63,8 @@ pub(crate) enum Node {
     Root,
     /// Whether the company address list is visible.
     Principal(bool),
-    Home,
+    /// The user's own card, if one is marked and the client asks for it.
+    Home(Option<Resource>),
     Book(BookPath, Book, Audience),
     Card(BookPath, Arc<Entry>),
 }
@@ -69,7 +74,7 @@ impl Node {
         match self {
             Self::Root => Resource::Root,
             Self::Principal(_) => Resource::Principal,
-            Self::Home => Resource::Home,
+            Self::Home(_) => Resource::Home,
             Self::Book(book, ..) => Resource::Book(book.clone()),
             Self::Card(book, entry) => Resource::Card(book.clone(), entry.name.clone()),
         }
@@ -81,7 +86,7 @@ impl Node {
         let mut data = None;
         if let (Self::Card(book, entry), Some(form)) = (self, &wanted.data) {
             match session.books.text(session.owner(book), &entry.card).await {
-                Ok(text) => data = Some(escape(&form.apply(text))),
+                Ok(text) => data = Some(escape(&form.apply(text, &entry.card.uid))),
                 Err(error) => {
                     tracing::warn!(account = %session.account.address, %error, "card not read");
                     return response(&href, &status_line(StatusCode::SERVICE_UNAVAILABLE));
@@ -111,8 +116,9 @@ impl Node {
             }
             ((CARDDAV, "addressbook-home-set"), Self::Root | Self::Principal(_)) => link(Resource::Home),
             ((CARDDAV, "directory-gateway"), Self::Principal(true)) => link(Resource::Book(BookPath::Directory)),
+            (OWN_CARD, Self::Home(Some(card))) => link(card.clone()),
             ((DAV, "current-user-privilege-set"), _) => self.privileges(),
-            ((DAV, "resourcetype"), Self::Root | Self::Home) => "<d:collection/>".to_owned(),
+            ((DAV, "resourcetype"), Self::Root | Self::Home(_)) => "<d:collection/>".to_owned(),
             ((DAV, "resourcetype"), Self::Principal(_)) => "<d:collection/><d:principal/>".to_owned(),
             ((DAV, "displayname"), Self::Principal(_)) if account.display_name.is_empty() => {
                 escape(&account.address.to_string())
@@ -134,8 +140,10 @@ impl Node {
 
     /// RFC 3744 5.4. Clients show a book without `write` as read-only.
     fn privileges(&self) -> String {
-        let is_writable =
-            matches!(self, Self::Home | Self::Book(BookPath::Personal(_), ..) | Self::Card(BookPath::Personal(_), _));
+        let is_writable = matches!(
+            self,
+            Self::Home(_) | Self::Book(BookPath::Personal(_), ..) | Self::Card(BookPath::Personal(_), _)
+        );
         let writing =
             ["write", "write-properties", "write-content", "bind", "unbind"].into_iter().filter(|_| is_writable);
         let all = ["read", "read-current-user-privilege-set"].into_iter().chain(writing);
@@ -180,15 +188,15 @@ fn value_of_book(path: &BookPath, book: &Book, name: &Name) -> Option<String> {
 pub(crate) async fn find(session: Session, resource: Resource, request: &Request) -> Result<Response, Refusal> {
     let is_empty = request.body.trim_ascii().is_empty();
     let body = if is_empty { Element::default() } else { xml::parse(&request.body).map_err(Refusal::bad_request)? };
-    let wanted = Wanted::of(&body)?;
+    let wanted = Wanted::of(session.program, &body)?;
     let has_members = request.header("depth") != Some("0");
     let items = match resource {
         Resource::Root => vec![Item::Node(Node::Root)],
         Resource::Principal => vec![Item::Node(Node::Principal(session.audience().await? != Audience::Nothing))],
-        Resource::Home if has_members => {
-            [Node::Home].into_iter().chain(books(&session).await?).map(Item::Node).collect()
+        Resource::Home => {
+            let books = if has_members { books(&session).await? } else { Vec::new() };
+            [home(&session, &wanted).await?].into_iter().chain(books).map(Item::Node).collect()
         }
-        Resource::Home => vec![Item::Node(Node::Home)],
         Resource::Book(path) => book(&session, &path, has_members && path != BookPath::Directory).await?,
         Resource::Card(path, name) => {
             vec![Item::card(&path, &session.open(&path).await?.get(&name).ok_or(Refusal::NotFound)?)]
@@ -197,8 +205,18 @@ pub(crate) async fn find(session: Session, resource: Resource, request: &Request
     Ok(multistatus::respond(session, wanted, items))
 }
 
+async fn home(session: &Session, wanted: &Wanted) -> Result<Node, Refusal> {
+    if wanted.names.iter().all(|name| name.parts() != OWN_CARD) {
+        return Ok(Node::Home(None));
+    }
+    let place = session.books.own_card(BookOwner::of(&session.account)).await?;
+    Ok(Node::Home(place.map(|(book, card)| Resource::Card(BookPath::named(&book), card))))
+}
+
+/// The default book is first, because some programs use only the first one.
 async fn personal_books(session: &Session) -> Result<Vec<Node>, Refusal> {
-    let books = session.books.list(BookOwner::of(&session.account), Freshness::Now).await?;
+    let mut books = session.books.list(BookOwner::of(&session.account), Freshness::Now).await?;
+    books.sort_by_key(|book| (book.name != DEFAULT_BOOK, book.name == COLLECTED_BOOK));
     Ok(books.into_iter().map(|book| Node::Book(BookPath::Personal(book.name.clone()), book, Audience::All)).collect())
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use securanet_gateway::{
-    contacts::{AddressBooks, Audience, BookCopy, BookOwner, Entry},
+    contacts::{AddressBooks, Audience, BookCopy, BookOwner, Entry, SETTINGS_BOOK},
     model::{
         Freshness,
         contacts::{Book, SYNC_CARDS_MAX},
@@ -15,6 +15,7 @@ use securanet_web::StatusCode;
 use tokio::sync::OwnedRwLockReadGuard;
 
 use crate::{
+    habits::Program,
     path::{BookPath, Resource},
     refusal::Refusal,
 };
@@ -23,6 +24,7 @@ use crate::{
 pub(crate) struct Session {
     pub(crate) books: Arc<AddressBooks>,
     pub(crate) account: Arc<Account>,
+    pub(crate) program: Program,
 }
 
 /// A book and the part of it that the account sees. Drop it before the response is sent.
@@ -46,12 +48,32 @@ impl View {
 }
 
 impl Session {
-    pub(crate) const fn new(books: Arc<AddressBooks>, account: Arc<Account>) -> Self {
-        Self { books, account }
+    pub(crate) fn href(&self, resource: &Resource) -> String {
+        self.program.shown(resource).href(self.account.id)
     }
 
-    pub(crate) fn href(&self, resource: &Resource) -> String {
-        resource.href(self.account.id)
+    /// What a path or URL names for this account.
+    pub(crate) fn resource(&self, href: &str) -> Option<Resource> {
+        let resource = self.program.meant(Resource::parse(href, self.account.id)?);
+        let is_internal =
+            matches!(&resource, Resource::Book(book) | Resource::Card(book, _) if book.name() == SETTINGS_BOOK);
+        (!is_internal).then_some(resource)
+    }
+
+    /// Refuses a book or a card that is missing.
+    pub(crate) async fn check_exists(&self, resource: &Resource) -> Result<(), Refusal> {
+        let exists = match resource {
+            Resource::Root | Resource::Principal | Resource::Home => true,
+            Resource::Book(BookPath::Personal(name)) => self
+                .books
+                .list(BookOwner::of(&self.account), Freshness::Now)
+                .await?
+                .iter()
+                .any(|book| book.name == *name),
+            Resource::Book(BookPath::Company | BookPath::Directory) => self.audience().await? != Audience::Nothing,
+            Resource::Card(book, name) => self.open(book).await?.get(name).is_some(),
+        };
+        if exists { Ok(()) } else { Err(Refusal::NotFound) }
     }
 
     pub(crate) fn owner(&self, book: &BookPath) -> BookOwner {

@@ -7,12 +7,13 @@ use securanet_gateway::contacts::{Audience, Position, hex, tag_of};
 use securanet_web::StatusCode;
 
 use crate::{
+    habits::Program,
     multistatus::Item,
     path::{BookPath, Resource},
     refusal::Refusal,
     reports,
     session::Session,
-    xml::{DAV, Element},
+    xml::{DAV, Element, Name},
 };
 
 fn prefix(session: &Session, book: &BookPath, audience: &Audience) -> String {
@@ -38,12 +39,18 @@ fn position(token: &str, prefix: &str) -> Option<Position> {
     Some(Position { read: read.parse().ok()?, clean: clean.parse().ok()? })
 }
 
+/// RFC 6578 3.2.
+fn invalid_token(program: Program) -> Refusal {
+    let status = if program == Program::Thunderbird { StatusCode::BAD_REQUEST } else { StatusCode::FORBIDDEN };
+    Refusal::Precondition(status, Name::new(DAV, "valid-sync-token").around(""))
+}
+
 pub(crate) async fn changes(session: &Session, book: &BookPath, report: &Element) -> Result<Vec<Item>, Refusal> {
     let results_max = reports::limit(report, DAV)?;
     let view = session.open_whole(book).await?;
     let given = report.child(DAV, "sync-token").map_or("", |token| token.text.trim());
     let from = position(given, &prefix(session, book, &view.audience)).filter(|from| from.continues_in(view.book()));
-    let from = from.ok_or_else(|| Refusal::dav("valid-sync-token"))?;
+    let from = from.ok_or_else(|| invalid_token(session.program))?;
     let (visible, hidden): (Vec<_>, Vec<_>) =
         view.copy.entries().filter(|entry| entry.number > from.read).partition(|entry| view.audience.sees(&entry.card));
     // A card that is not visible may have been before its last change.

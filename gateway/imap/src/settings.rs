@@ -39,7 +39,8 @@ impl Default for ImapSettings {
             inactivity_timeout: Duration::from_secs(30 * 60),
             login_timeout: Duration::from_secs(3 * 60),
             literal_timeout: Duration::from_secs(5 * 60),
-            idle_keepalive_interval: Duration::from_secs(4 * 60),
+            // Half of the idle timeout of Azure's load balancers; AWS has 350 seconds. Each response wakes a phone's radio.
+            idle_keepalive_interval: Duration::from_secs(2 * 60),
             bad_commands_max: 20,
             failed_logins_max: 5,
             searches_per_account_max: 4,

@@ -47,11 +47,16 @@ pub fn fuzz_request(data: &[u8]) {
 
 pub(crate) fn index() -> Index {
     let mut contact = Contact::default();
-    let fields = [Field::GivenName, Field::Surname, Field::Email, Field::Department];
-    fields
-        .into_iter()
-        .zip(["Péter", "Number 2", "user2@corp.example", "Sales"])
-        .for_each(|(field, value)| contact.add(field, value));
+    for (field, value) in [
+        (Field::GivenName, "Péter"),
+        (Field::Surname, "Number 2"),
+        (Field::Email, "user2@corp.example"),
+        (Field::Alias, "info@corp.example"),
+        (Field::Mobile, "+49 (30) 5550-123"),
+        (Field::Department, "Sales"),
+    ] {
+        contact.add(field, value);
+    }
     Index::of(&contact.named())
 }
 

@@ -7,7 +7,7 @@ use std::{collections::HashSet, sync::Arc};
 use securanet_gateway::{
     mail::{
         inspection::Filtering,
-        local_delivery::{self, ForwardedRecipient, quota_account},
+        local_delivery::{self, ForwardedRecipient, logged_addresses, quota_account},
     },
     model::{
         GroupId, TenantId, UnixMillis,
@@ -161,6 +161,20 @@ impl Envelope {
             accounts: 0,
             messages: HashSet::new(),
         }
+    }
+
+    /// The recipients as the client gave them, for the log.
+    pub(crate) fn logged_recipients(&self) -> Option<String> {
+        logged_addresses(self.recipients.iter().map(|recipient| &recipient.rcpt.recipient))
+    }
+
+    /// The accounts that get the message under another address, such as an alias, a list or `postmaster`, for the log.
+    pub(crate) fn logged_accounts(&self) -> Option<String> {
+        logged_addresses(self.recipients.iter().flat_map(|Recipient { rcpt, accepted }| {
+            let addresses = accepted.accounts().iter().map(|account| &account.address);
+            addresses
+                .filter(move |&address| !matches!(&rcpt.recipient, ForwardPath::Address(given) if given == address))
+        }))
     }
 
     /// The envelope of a submitted message.

@@ -283,7 +283,7 @@ pub(crate) enum Command {
     },
     /// Show what the checks did with a message and its outbound delivery history, or with `--to` where a message was stored.
     Trace {
-        /// Message-ID, with or without angle brackets, or the id that logs and bounces show.
+        /// Message-ID, with or without angle brackets, or the id that the 250 reply, logs and bounces show.
         message_id: String,
         /// Search the mailboxes that this address delivers to, instead of the outbound queue.
         #[arg(long, value_name = "ADDRESS")]
@@ -318,9 +318,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         target: Target,
     },
-    /// Import a Maildir with its subfolders, an mbox file, or an account of another server. Safe to repeat.
+    /// Import a Maildir with its subfolders, its tar archive, an mbox file, or an account of another server. Safe to repeat.
     Import(Import),
-    /// Export an account to a Maildir. Safe to repeat after an interruption.
+    /// Export an account to a Maildir, or as a tar archive to standard output. Safe to repeat after an interruption.
     Export(Export),
     /// Submit a message from standard input, as Postfix's sendmail does.
     Sendmail(Sendmail),

@@ -70,3 +70,22 @@ fn old_names_are_hidden_from_help() {
     let listed = |name: &str| group.lines().any(|line| line.trim_start().starts_with(name));
     assert!(listed("recover") && !listed("set") && !listed("list") && !listed("remove"), "{group}");
 }
+
+/// The `list` and `show` commands below this one, and whether each has `--json`.
+fn listings(command: &clap::Command, above: &str) -> Vec<(String, bool)> {
+    let line = format!("{above} {}", command.get_name());
+    if command.has_subcommands() {
+        return command.get_subcommands().flat_map(|below| listings(below, &line)).collect();
+    }
+    let is_listing = command.get_name().split('-').any(|word| ["list", "show"].contains(&word));
+    let has_json = command.get_arguments().any(|argument| argument.get_long() == Some("json"));
+    is_listing.then_some((line, has_json)).into_iter().collect()
+}
+
+#[test]
+fn every_list_and_show_has_json() {
+    let found = listings(&Cli::command(), "");
+    assert!(found.iter().any(|(line, _)| line.ends_with("password app-list")), "{found:?}");
+    let without: Vec<_> = found.iter().filter(|(_, has_json)| !has_json).collect();
+    assert!(without.is_empty(), "{without:?}");
+}

@@ -38,6 +38,8 @@ pub(crate) struct Agreement {
     pub(crate) common: Level,
     /// No store can be opened any more by a release that does not support this level.
     pub(crate) prepared: Level,
+    /// Whether a node responds that does not support the newest level.
+    pub(crate) has_older_node: bool,
     /// The groups' levels, and the nodes that do not support the newest one or do not respond.
     pub(crate) levels: Levels,
 }
@@ -49,8 +51,10 @@ impl Agreement {
         let mut prepared = Level::NEWEST;
         let mut levels = levels_of(reports);
         let mut outdated = Vec::new();
+        let mut has_older_node = false;
         for node in nodes.iter().filter(|node| node.state != NodeState::Removed) {
             let known = supported_by(node, reports);
+            has_older_node |= known.is_some_and(|known| known < Level::NEWEST);
             common = common.min(known.unwrap_or_default());
             if node.facts.store {
                 let report = reports.get(node.facts.name.as_str()).and_then(Option::as_ref);
@@ -63,7 +67,7 @@ impl Agreement {
             }
         }
         levels.set_outdated(outdated);
-        Self { common, prepared, levels }
+        Self { common, prepared, has_older_node, levels }
     }
 
     /// Problem for the status: the nodes to upgrade before the groups can get the newest level.
@@ -131,9 +135,11 @@ async fn raise(survey: &Survey) {
     if is_complete() {
         return;
     }
+    // New groups begin at the first level too, which is no upgrade for the operator.
+    let mut is_upgrade = !survey.reporter.directory.is_new;
     let mut pause = PAUSE_MIN;
     while !is_complete() {
-        match step(survey).await {
+        match step(survey, &mut is_upgrade).await {
             Ok(true) => {
                 pause = PAUSE_MIN;
                 continue;
@@ -149,17 +155,24 @@ async fn raise(survey: &Survey) {
         }
     }
     survey.groups.learn_levels(&Levels::default());
-    tracing::info!(level = %Level::NEWEST, "upgrade complete: all groups have the newest level; a downgrade is no longer possible");
+    if is_upgrade {
+        tracing::info!(level = %Level::NEWEST, "upgrade complete: all groups have the newest level; a downgrade is no longer possible");
+    } else {
+        tracing::info!(level = %Level::NEWEST, "all groups have the newest level");
+    }
 }
 
-/// Takes the next step; false if there was none.
-async fn step(survey: &Survey) -> anyhow::Result<bool> {
+/// Takes the next step; false if there was none. Sets `is_upgrade` when it finds a node of an older release.
+async fn step(survey: &Survey, is_upgrade: &mut bool) -> anyhow::Result<bool> {
     let agreement = agreement(survey).await?;
+    *is_upgrade |= agreement.has_older_node;
     survey.groups.learn_levels(&agreement.levels);
     // The groups' level counts too: this store may have joined a cluster after it was raised.
     let needed = agreement.common.max(agreement.levels.highest());
     if survey.reporter.directory.close_below(needed)? {
-        tracing::info!(level = %needed, "data directory upgraded: older releases cannot open it any more");
+        if !survey.reporter.directory.is_new {
+            tracing::info!(level = %needed, "data directory upgraded: older releases cannot open it any more");
+        }
         return Ok(true);
     }
     if agreement.prepared < agreement.common {
@@ -172,7 +185,7 @@ async fn agreement(survey: &Survey) -> anyhow::Result<Agreement> {
     if survey.member.is_none() {
         survey.groups.ready().await;
         let level = Level::NEWEST;
-        return Ok(Agreement { common: level, prepared: level, levels: Levels::default() });
+        return Ok(Agreement { common: level, prepared: level, has_older_node: false, levels: Levels::default() });
     }
     let reports = survey.reports().await;
     let TypedQuery { query, unpack } = queries::nodes();

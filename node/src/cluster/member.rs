@@ -216,7 +216,7 @@ impl ClusterMember {
         if self.files.has_certificate() {
             Box::pin(renewal::renew_at_start(&self.files, groups, &self.member)).await?;
             Box::pin(self.check_log(groups)).await?;
-            let shown = self.listen(groups, reporter, shutdown, tasks).await?;
+            let shown = self.listen(groups, reporter, shutdown, tasks)?;
             let cluster = tokio::select! {
                 cluster = self.await_cluster(groups, shards) => cluster,
                 never = self.old_copy.keep_comparing(&*self.peers, || self.others()) => match never {},
@@ -245,7 +245,7 @@ impl ClusterMember {
         let identity = Identity { node, cluster: ClusterId::new(cluster.id), replica };
         Box::pin(renewal::sign(&self.files, groups, &identity)).await?;
         tracing::info!(node = %self.member.node, site = %self.facts.site, cluster = %identity.cluster, "cluster created");
-        self.listen(groups, reporter, shutdown, tasks).await?;
+        self.listen(groups, reporter, shutdown, tasks)?;
         Ok(cluster)
     }
 
@@ -275,7 +275,7 @@ impl ClusterMember {
     }
 
     /// Starts the listener for other nodes; returns the identity in the certificate.
-    async fn listen(
+    fn listen(
         &self,
         groups: &Groups,
         reporter: &Arc<Reporter>,
@@ -289,7 +289,7 @@ impl ClusterMember {
         }
         let link = Link::new(credentials.clone());
         self.peers.set_link(link);
-        let socket = TcpListener::bind(self.address).await;
+        let socket = securanet_gateway::listener::socket::listen(self.address);
         let socket =
             socket.with_context(|| format!("cannot listen on cluster.address {}: choose another one", self.address))?;
         *self.bound.lock() = Some(socket.local_addr()?);

@@ -12,13 +12,14 @@ use securanet_gateway::model::{NodeName, ReplicaId, level::Level};
 use securanet_kv::rocks::make_directory;
 use serde::{Deserialize, Serialize};
 
+use super::joining::single_node;
 use crate::{
     config::Config,
     replace::{Readers, replace},
 };
 
 /// The file's name.
-const FILE: &str = "node.json";
+pub(super) const FILE: &str = "node.json";
 /// A single node. Releases without clusters can read it.
 const FORMAT_ALONE: u32 = 1;
 /// A member of a cluster. Releases without clusters must not open it.
@@ -89,6 +90,7 @@ impl DataDirectory {
 
     /// Reads the file; none if the directory is new.
     pub(crate) fn read(data: &Path) -> anyhow::Result<Option<Self>> {
+        single_node::check_not_moving(data)?;
         let file = data.join(FILE);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
@@ -149,7 +151,7 @@ impl DataDirectory {
                 match (&made.member, cluster) {
                     (None, Some(_)) => bail!(
                         "{place} belongs to a single node, and the configuration has [cluster]: run `securanet create-cluster` \
-                         to make it the first node of a cluster"
+                         to make it the first node of a cluster, or `securanet join --token TOKEN` if it has no accounts"
                     ),
                     (Some(member), None) => {
                         bail!(
@@ -183,12 +185,14 @@ impl DataDirectory {
 pub(crate) struct OpenedDirectory {
     data: PathBuf,
     level: Mutex<Level>,
+    /// Whether this process has created the databases, so that no older release has used them.
+    pub(crate) is_new: bool,
 }
 
 impl OpenedDirectory {
-    /// For an open directory.
+    /// For a directory whose databases are about to be opened.
     pub(crate) fn new(data: &Path, level: Level) -> Self {
-        Self { data: data.to_owned(), level: Mutex::new(level) }
+        Self { data: data.to_owned(), level: Mutex::new(level), is_new: !data.join("state").exists() }
     }
 
     /// Releases that do not support this level refuse to open the directory.

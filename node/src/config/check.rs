@@ -47,6 +47,7 @@ type Checked = Result<(), InvalidValue>;
 /// Returns the first invalid value.
 pub(crate) fn delivery(settings: &Delivery) -> Option<InvalidValue> {
     let parts = || {
+        super::egress::check(settings)?;
         dns(&settings.dns)?;
         client(&settings.client)?;
         tls(&settings.tls)?;

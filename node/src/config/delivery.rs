@@ -28,6 +28,11 @@ pub(crate) const LOCAL_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Add
 pub(crate) struct Delivery {
     /// Whether this node delivers. Otherwise other nodes deliver its mail.
     pub(crate) enabled: bool,
+    /// The addresses and networks from which other servers see the mail of all sites come, for the SPF record and its
+    /// check. Default: the addresses of the gateways' host names.
+    pub(crate) egress_addresses: Vec<String>,
+    /// The names of the SPF records of smarthosts, which the SPF record of a domain must include.
+    pub(crate) egress_spf_includes: Vec<String>,
     /// Resolvers and DNSSEC.
     pub(crate) dns: DnsSettings,
     /// Routes, smarthosts, and addresses that are never connected to.
@@ -46,6 +51,8 @@ impl Default for Delivery {
     fn default() -> Self {
         Self {
             enabled: true,
+            egress_addresses: Vec::new(),
+            egress_spf_includes: Vec::new(),
             dns: DnsSettings::default(),
             routing: RouterSettings::default(),
             client: ClientSettings::default(),

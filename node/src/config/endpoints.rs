@@ -7,17 +7,23 @@ use securanet_web::setup::{Endpoint, Endpoints};
 
 use super::{Config, Listener, ListenerProtocol, Tls};
 
-/// Host and port of a listener's `advertise`.
-pub(crate) fn parse(advertise: &str) -> Option<(DomainName, Option<u16>)> {
-    let (host, port) =
-        advertise.trim().rsplit_once(':').map_or((advertise.trim(), None), |(host, port)| (host, Some(port)));
+/// Host and port of a listener's `advertise`; one of them may be missing.
+pub(crate) fn parse(advertise: &str) -> Option<(Option<DomainName>, Option<u16>)> {
+    let advertise = advertise.trim();
+    let (host, port) = match advertise.rsplit_once(':') {
+        Some((host, port)) => (host, Some(port)),
+        None if advertise.bytes().all(|byte| byte.is_ascii_digit()) => ("", Some(advertise)),
+        None => (advertise, None),
+    };
     let port = port.map(str::parse).transpose().ok().filter(|port| *port != Some(0))?;
-    Some((DomainName::parse(host).ok()?, port))
+    let host = (!host.is_empty()).then(|| DomainName::parse(host)).transpose().ok()?;
+    Some((host, port))
 }
 
 /// `port_of`: the port to which a listener is bound.
 pub(crate) fn endpoint(config: &Config, listener: &Listener, port_of: impl Fn(&Listener) -> u16) -> Endpoint {
-    let (host, port) = listener.advertise.as_deref().and_then(parse).unwrap_or_else(|| (config.hostname.clone(), None));
+    let (host, port) = listener.advertise.as_deref().and_then(parse).unwrap_or_default();
+    let host = host.unwrap_or_else(|| config.hostname.clone());
     // A listener without TLS is advertised only if a proxy adds it.
     Endpoint { host, port: port.unwrap_or_else(|| port_of(listener)), is_implicit_tls: listener.tls != Tls::Starttls }
 }
@@ -43,5 +49,21 @@ pub(crate) fn for_setup(config: &Config, bound: &[(String, SocketAddr)]) -> Endp
         submission: first(ListenerProtocol::Submission),
         https: first(ListenerProtocol::Https),
         ldap: first(ListenerProtocol::Ldap).map(|ldap| (ldap, securanet_ldap::server::BASE)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advertise_has_a_host_or_a_port_or_both() {
+        let host = DomainName::parse("mail.example.org").ok();
+        assert_eq!(parse("mail.example.org:993"), Some((host.clone(), Some(993))));
+        assert_eq!(parse("mail.example.org"), Some((host, None)));
+        assert_eq!([parse(":993"), parse(" 993")], [Some((None, Some(993))), Some((None, Some(993)))]);
+        for invalid in ["", ":", ":0", ":65536", "a b:993"] {
+            assert_eq!(parse(invalid), None, "{invalid:?}");
+        }
     }
 }

@@ -11,7 +11,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::roles;
+use super::{egress, roles};
 
 /// A variable that overrides a key of the file.
 struct Variable {
@@ -40,7 +40,7 @@ const fn variable(
     Variable { name, key, kind, check }
 }
 
-static VARIABLES: [Variable; 8] = [
+static VARIABLES: [Variable; 10] = [
     variable("SECURANET_HOSTNAME", "hostname", Kind::Text, hostname),
     variable("SECURANET_NODE", "cluster.node", Kind::Text, node),
     variable("SECURANET_SITE", "cluster.site", Kind::Text, site),
@@ -49,6 +49,8 @@ static VARIABLES: [Variable; 8] = [
     variable("SECURANET_BOOTSTRAP_UNTIL", "enrolment.bootstrap_until", Kind::Text, time),
     variable("SECURANET_PERMIT_WAIT_SECONDS", "shutdown.permit_wait_seconds", Kind::Number, seconds),
     variable("SECURANET_PROXY_NETWORKS", "proxy_networks", Kind::List, network),
+    variable("SECURANET_EGRESS_ADDRESSES", "delivery.egress_addresses", Kind::List, egress_address),
+    variable("SECURANET_EGRESS_SPF_INCLUDES", "delivery.egress_spf_includes", Kind::List, spf_include),
 ];
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
@@ -67,6 +69,14 @@ fn seconds(value: &str) -> Result<(), String> {
 
 fn network(value: &str) -> Result<(), String> {
     value.parse::<ipnet::IpNet>().map(drop).map_err(|_| format!("{value:?} is not a network; write it as 192.0.2.0/24"))
+}
+
+fn egress_address(value: &str) -> Result<(), String> {
+    egress::network(value).map(drop)
+}
+
+fn spf_include(value: &str) -> Result<(), String> {
+    egress::include(value).map(drop)
 }
 
 fn hostname(value: &str) -> Result<(), String> {
@@ -167,6 +177,7 @@ mod tests {
             ("SECURANET_BOOTSTRAP_UNTIL", "tomorrow", "\"tomorrow\" is not a time"),
             ("SECURANET_PERMIT_WAIT_SECONDS", "1m", "\"1m\" is not a number of seconds"),
             ("SECURANET_PROXY_NETWORKS", "10.0.0.0/8 x", "\"x\" is not a network"),
+            ("SECURANET_EGRESS_ADDRESSES", "192.0.2.1, x", "\"x\" is not an IP address"),
             ("SECURANET_HOSTNAME", "a b", "\"a b\" is not a host name"),
             ("SECURANET_NODE", "Store_0", "\"Store_0\" is not a valid name of a node"),
             ("SECURANET_SITE", "", "\"\" is not a valid name of a site"),

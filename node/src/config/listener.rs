@@ -61,8 +61,8 @@ pub(crate) struct Listener {
     pub(crate) protocol: ListenerProtocol,
     /// Its address; with port 0 the system chooses the port.
     pub(crate) address: SocketAddr,
-    /// The name by which clients reach it, as `host` or `host:port`, for their automatic set-up and for `securanet domain
-    /// dns`. Set it behind a load balancer. Default: `hostname` and the port of `address`.
+    /// The name by which clients reach it, as `host`, `host:port` or `:port`, for their automatic set-up and for
+    /// `securanet domain dns`. Set it behind a load balancer. Default: `hostname` and the port of `address`.
     pub(crate) advertise: Option<String>,
     /// Its TLS mode.
     #[serde(default)]

@@ -6,6 +6,7 @@
 pub(crate) mod addresses;
 mod check;
 pub(crate) mod delivery;
+pub(crate) mod egress;
 pub(crate) mod endpoints;
 pub(crate) mod enrolment;
 pub(crate) mod environment;

@@ -96,7 +96,7 @@ impl Config {
             return wrong(
                 "advertise",
                 format!("{given:?} is not a host name"),
-                "use host or host:port, such as mail.example.org:993",
+                "use host, host:port or :port, such as mail.example.org:993",
             );
         }
         let known = |name: &String| self.certificate.iter().any(|certificate| certificate.name == *name);

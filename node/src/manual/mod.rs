@@ -13,6 +13,7 @@ macro_rules! page {
 // For operators.
 page!(install, "install.md");
 page!(first_domain, "first_domain.md");
+page!(daily_tasks, "daily_tasks.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(authentication, "authentication.md");
@@ -23,10 +24,12 @@ page!(sources, "sources.md");
 page!(synchronisation, "synchronisation.md");
 page!(exchange, "exchange.md");
 page!(contacts, "contacts.md");
+page!(contact_import, "contact_import.md");
 page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");
 page!(enrolment, "enrolment.md");
+page!(upgrading, "upgrading.md");
 page!(backup, "backup.md");
 page!(migration, "migration.md");
 page!(monitoring, "monitoring.md");
@@ -36,6 +39,7 @@ page!(sizing, "sizing.md");
 page!(benchmarks, "benchmarks.md");
 
 // Reference.
+page!(admin_api, "admin_api.md");
 page!(configuration, "configuration.md");
 page!(policies, "policies.md");
 page!(limits, "limits.md");

@@ -1,10 +1,6 @@
 //! The store that this process uses: its own, or for a gateway the stores of other nodes.
 
-use std::{
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -34,7 +30,7 @@ use crate::{
         node_list::{LinkPeers, NodeList},
     },
     config::Config,
-    status::{gateway_node::GatewayNode, startup::Startup, store_node::StoreNode},
+    status::{gateway_node::GatewayNode, leader_contact::LeaderContact, startup::Startup, store_node::StoreNode},
     store::local_store::LocalStore,
 };
 
@@ -52,6 +48,7 @@ pub(crate) enum Backend {
 /// Connections to the stores of other nodes.
 pub(crate) struct RemoteStores {
     store: Arc<RemoteStore>,
+    contact: LeaderContact,
     link: Link,
     node_list: Arc<NodeList>,
     peers: Arc<LinkPeers>,
@@ -93,6 +90,7 @@ impl Backend {
         tasks.spawn(renewal::maintain(files, credentials, signer, shutdown.clone()));
         let stores = if cluster.stores.is_empty() { node_list.stores() } else { cluster.stores.clone() };
         let (store, keeper) = RemoteStore::new(&link, &stores).context("cluster.stores")?;
+        crate::status::gateway_profile::send(config, &store);
         let peers = Arc::new(LinkPeers::new(cluster.site.clone(), node_list.clone()));
         peers.set_link(link.clone());
         let homes = Arc::new(Homes::new(cluster.site.clone()));
@@ -100,9 +98,11 @@ impl Backend {
         let homes_of = homes.clone();
         let follower = Follower { cluster, store: store.clone(), node_list: node_list.clone(), homes: homes_of };
         tasks.spawn(follower.run(shutdown.clone()));
+        let contact = LeaderContact::start(StoreClient::new(store.clone()), shutdown, tasks);
         // Not one of the tasks that end when the node drains: sessions need the stores until they have ended.
         Ok(Self::Remote(RemoteStores {
             store,
+            contact,
             link,
             node_list,
             peers,
@@ -187,12 +187,13 @@ impl Backend {
                 metrics,
                 routes,
                 shutdown: shutdown.clone(),
-                started: Instant::now(),
+                readiness: local.readiness.clone(),
             }),
             Self::Remote(remote) => Arc::new(GatewayNode {
                 hostname,
                 identity: remote.link.identity(),
                 store: remote.store.clone(),
+                contact: remote.contact.clone(),
                 node_list: remote.node_list.clone(),
                 peers: remote.peers.clone(),
                 metrics,

@@ -106,6 +106,9 @@ async fn start(
     backend.list_local_accounts(&books, &shutdown, &mut tasks);
     let sources = sources::sources(&config, &books, &shutdown, &mut tasks);
     backend.maintain_quarantine(&shutdown, &mut tasks);
+    if config.is_store() {
+        tasks.spawn(securanet_admin::log_postmaster_changes(client.clone(), shutdown.clone()));
+    }
     let mut node = backend.admin_node(&config, &client, metrics.clone(), &readiness);
     if config.is_gateway() {
         let defence = Defence::start(&config, &client, &shutdown, &mut tasks)?;
@@ -118,7 +121,7 @@ async fn start(
         node = Arc::new(WithGateway::new(node, defence, &config, client.clone()));
     }
     bound.extend(backend.cluster_address().map(|address| ("cluster".to_owned(), address)));
-    let admin = admin(&config, books, sources, node.clone(), &shutdown, &mut tasks).await?;
+    let admin = admin(&config, books, sources, node.clone(), &shutdown, &mut tasks)?;
     tasks.spawn(upkeep(metrics, shutdown.clone()));
     let folder = config.addresses_directory();
     addresses::write(folder, admin, &bound).with_context(|| format!("{}", folder.display()))?;
@@ -174,7 +177,7 @@ fn admin_token(file: &PathBuf) -> anyhow::Result<Token> {
     })
 }
 
-async fn admin(
+fn admin(
     config: &Config,
     books: Arc<AddressBooks>,
     sources: Sources,
@@ -183,8 +186,7 @@ async fn admin(
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<SocketAddr> {
     let token = admin_token(&config.token_file())?;
-    let socket = tokio::net::TcpListener::bind(config.admin.address)
-        .await
+    let socket = securanet_gateway::listener::socket::listen(config.admin.address)
         .with_context(|| format!("cannot listen on admin.address {}: choose another one", config.admin.address))?;
     let address = socket.local_addr()?;
     let names = config.admin.hosts.iter().chain([&config.hostname]).map(DomainName::as_str);

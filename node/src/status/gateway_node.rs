@@ -12,7 +12,10 @@ use securanet_gateway::{
 };
 use tokio::time::timeout;
 
-use super::overview::{Overview, votes_of};
+use super::{
+    leader_contact::LeaderContact,
+    overview::{Overview, votes_of},
+};
 use crate::cluster::{
     node_list::{LinkPeers, NodeList},
     reports::{self, Reports},
@@ -29,6 +32,8 @@ pub(crate) struct GatewayNode {
     pub(crate) identity: Arc<Identity>,
     /// Its connections to the stores.
     pub(crate) store: Arc<RemoteStore>,
+    /// Whether these stores have a majority.
+    pub(crate) contact: LeaderContact,
     /// Its copy of the node list.
     pub(crate) node_list: Arc<NodeList>,
     /// Connections for requests to single stores.
@@ -98,7 +103,8 @@ impl Node for GatewayNode {
         if self.shutdown.is_draining() {
             return Err("draining".to_owned());
         }
-        self.store.accepting().map_err(|error| error.to_string())
+        self.store.accepting().map_err(|error| error.to_string())?;
+        self.contact.check()
     }
 
     fn scrub(&self) -> BoxFuture<'_, Result<ScrubReport, String>> {

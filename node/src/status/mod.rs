@@ -4,6 +4,9 @@
 
 pub(crate) mod domain_check;
 pub(crate) mod gateway_node;
+pub(crate) mod gateway_profile;
+pub(crate) mod leader_contact;
+mod lost_groups;
 pub(crate) mod overview;
 pub(crate) mod probes;
 pub(crate) mod readiness;

@@ -3,20 +3,16 @@
 //! It has a thread and a runtime of its own: while a store replays its log, all threads of the node may be busy, and a liveness
 //! probe without a response would restart it. The thread ends with the process, so that probes are answered until then.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    sync::Arc,
-    thread,
-};
+use std::{net::SocketAddr, sync::Arc, thread};
 
 use anyhow::Context;
 use securanet_admin::{Probed, serve_probes};
+use securanet_gateway::listener::socket::listen_without_runtime;
 
 /// Opens the listener; returns its address.
 pub(crate) fn open(address: SocketAddr, node: Arc<dyn Probed>) -> anyhow::Result<SocketAddr> {
-    let socket = TcpListener::bind(address)
+    let socket = listen_without_runtime(address)
         .with_context(|| format!("cannot listen on probes.address {address}: choose another one"))?;
-    socket.set_nonblocking(true)?;
     let bound = socket.local_addr()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let serving = async {

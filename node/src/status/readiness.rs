@@ -1,22 +1,50 @@
 //! Decides whether a store is ready: for clients, and for the next step of a rolling update.
 //!
-//! A replica without all blobs or far behind is no copy yet: if the next store stopped now, acknowledged mail could become
-//! unavailable. A group without a leader is a problem of the cluster. If it counted, all nodes would be taken out of service at
-//! once, so it counts only if no group has one: then this node accepts no mail.
+//! A replica that its leader does not reach, that lacks blobs or is far behind is no copy yet: if the next store stopped now,
+//! acknowledged mail could become unavailable. A shard without a majority is a problem of the cluster. If it counted, all nodes
+//! would be taken out of service at once, although the other shards accept its mail.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use securanet_gateway::model::limits::COMMIT_TIMEOUT_MILLIS;
+use securanet_gateway::{
+    listener::connection::Shutdown,
+    model::{GroupId, limits::COMMIT_TIMEOUT_MILLIS},
+    store::client::StoreClient,
+};
 use securanet_raft::{GroupStatus, placement::NEAR_ENTRIES};
+use tokio::task::JoinSet;
 
-/// After the start, a replica learns from its leader how far behind it is. A group that has no leader for longer than this
-/// must not delay the node: elections take less than three seconds.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(10);
+use super::{leader_contact::LeaderContact, lost_groups::LostGroups, survey::Survey};
 
-/// Whether a store is ready that started so long ago; the error is the reason.
-pub(crate) fn of_store(groups: &[GroupStatus], uptime: Duration) -> Result<(), String> {
-    groups.iter().try_for_each(|group| replica(group, uptime))?;
-    let problems: Vec<String> = groups.iter().filter_map(|group| accepting(group).err()).collect();
+/// The readiness of a store.
+#[derive(Clone, Default)]
+pub(crate) struct StoreReadiness {
+    /// None for a single node, which is its own majority.
+    contact: Option<LeaderContact>,
+    lost: LostGroups,
+}
+
+impl StoreReadiness {
+    /// Starts the checks that need other nodes.
+    pub(crate) fn start(client: StoreClient, survey: &Survey, shutdown: &Shutdown, tasks: &mut JoinSet<()>) -> Self {
+        if survey.member.is_none() {
+            return Self::default();
+        }
+        let contact = Some(LeaderContact::start(client, shutdown, tasks));
+        Self { contact, lost: LostGroups::start(survey.clone(), shutdown, tasks) }
+    }
+
+    /// Whether the store with these groups is ready; the error is the reason.
+    pub(crate) fn check(&self, groups: &[GroupStatus]) -> Result<(), String> {
+        of_store(groups, &self.lost.get())?;
+        self.contact.as_ref().map_or(Ok(()), LeaderContact::check)
+    }
+}
+
+/// Whether the replicas of a store are ready; `lost` are the groups without a majority.
+fn of_store(groups: &[GroupStatus], lost: &BTreeSet<GroupId>) -> Result<(), String> {
+    groups.iter().try_for_each(|group| replica(group, lost))?;
+    let problems: Vec<String> = groups.iter().filter_map(|group| clock(group).err()).collect();
     match problems.first() {
         Some(why) if problems.len() == groups.len() => Err(format!("no group accepts changes: {why}")),
         _ => Ok(()),
@@ -24,7 +52,7 @@ pub(crate) fn of_store(groups: &[GroupStatus], uptime: Duration) -> Result<(), S
 }
 
 /// Whether this store's replica of a group is complete and current.
-fn replica(status: &GroupStatus, uptime: Duration) -> Result<(), String> {
+fn replica(status: &GroupStatus, lost: &BTreeSet<GroupId>) -> Result<(), String> {
     let group = status.group;
     if let Some(why) = &status.stopped {
         return Err(format!("group {group} has stopped: {why}"));
@@ -36,17 +64,21 @@ fn replica(status: &GroupStatus, uptime: Duration) -> Result<(), String> {
     if behind >= NEAR_ENTRIES {
         return Err(format!("group {group} is {behind} log entries behind"));
     }
-    if status.leader.is_none() && uptime < ELECTION_PATIENCE {
-        return Err(format!("group {group} has no leader yet"));
+    if !is_reached(status) && !lost.contains(&group) {
+        return Err(format!("no leader of group {group} has reached this store since its start"));
     }
     Ok(())
 }
 
-/// Whether a group accepts changes through this node.
-fn accepting(status: &GroupStatus) -> Result<(), String> {
-    if status.leader.is_none() {
-        return Err(format!("group {} has no leader", status.group));
-    }
+/// Whether a leader has reached this replica since the start, or it has led. The leader that it names may be one from before
+/// the start; the commit index of the group is not stored. But a new leader resets that index until its first commit, so a
+/// replica that has once caught up counts without it.
+pub(super) fn is_reached(status: &GroupStatus) -> bool {
+    status.replayed || status.committed.is_some()
+}
+
+/// Whether this node's clock lets a group accept its changes.
+fn clock(status: &GroupStatus) -> Result<(), String> {
     if status.clock_ahead_millis >= COMMIT_TIMEOUT_MILLIS {
         let behind = status.clock_ahead_millis / 1000;
         return Err(format!("for group {}, this node's clock is {behind} s behind; set the clock", status.group));
@@ -61,11 +93,7 @@ pub(crate) fn entries_behind(status: &GroupStatus) -> u64 {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use securanet_gateway::model::GroupId;
-
     use super::*;
-
-    const LATER: Duration = Duration::from_secs(60);
 
     type Change = fn(&mut GroupStatus);
 
@@ -97,16 +125,16 @@ pub(crate) mod tests {
     }
 
     /// Readiness of a store with three groups, after a change to one of them.
-    fn after(uptime: Duration, change: impl Fn(&mut GroupStatus)) -> Result<(), String> {
+    fn after(change: impl Fn(&mut GroupStatus)) -> Result<(), String> {
         let mut groups = [0, 1, 2].map(status);
         change(&mut groups[1]);
-        of_store(&groups, uptime)
+        of_store(&groups, &BTreeSet::new())
     }
 
     #[test]
     fn store_is_ready_when_its_replicas_are_complete_and_current() {
-        assert_eq!(after(LATER, |_| {}), Ok(()));
-        assert_eq!(after(LATER, |group| group.applied = Some(4001)), Ok(()));
+        assert_eq!(after(|_| {}), Ok(()));
+        assert_eq!(after(|group| group.applied = Some(4001)), Ok(()));
         let cases: [(Change, &str); 4] = [
             (|group| group.applied = Some(4000), "group 1 is 1000 log entries behind"),
             (|group| group.applied = None, "group 1 is 5000 log entries behind"),
@@ -114,25 +142,26 @@ pub(crate) mod tests {
             (|group| group.stopped = Some("disk".to_owned()), "group 1 has stopped: disk"),
         ];
         for (change, expected) in cases {
-            assert_eq!(after(LATER, change), Err(expected.to_owned()));
+            assert_eq!(after(change), Err(expected.to_owned()));
         }
     }
 
     #[test]
-    fn one_group_without_a_leader_takes_no_node_out_of_service() {
-        assert_eq!(after(LATER, |group| group.leader = None), Ok(()));
-        assert_eq!(after(LATER, |group| group.clock_ahead_millis = 3_600_000), Ok(()));
+    fn election_or_one_wrong_clock_takes_no_node_out_of_service() {
+        assert_eq!(after(|group| group.clock_ahead_millis = 3_600_000), Ok(()));
+        let none = BTreeSet::new();
         let all = [0, 1].map(|group| GroupStatus { leader: None, ..status(group) });
-        let expected = "no group accepts changes: group 0 has no leader";
-        assert_eq!(of_store(&all, LATER), Err(expected.to_owned()));
+        assert_eq!(of_store(&all, &none), Ok(()), "an election in all groups");
+        assert_eq!(after(|group| group.committed = None), Ok(()), "a new leader before its first commit");
         let all = [0, 1].map(|group| GroupStatus { clock_ahead_millis: 3_600_000, ..status(group) });
-        assert!(of_store(&all, LATER).expect_err("a wrong clock").contains("this node's clock is 3600 s behind"));
+        assert!(of_store(&all, &none).expect_err("a wrong clock").contains("this node's clock is 3600 s behind"));
     }
 
     #[test]
-    fn started_store_first_learns_how_far_behind_it_is() {
-        let soon = Duration::from_secs(1);
-        assert_eq!(after(soon, |group| group.leader = None), Err("group 1 has no leader yet".to_owned()));
-        assert_eq!(after(soon, |_| {}), Ok(()));
+    fn started_store_waits_for_the_leader_of_each_group_with_a_majority() {
+        let groups = [status(0), GroupStatus { committed: None, replayed: false, ..status(1) }];
+        let expected = "no leader of group 1 has reached this store since its start";
+        assert_eq!(of_store(&groups, &BTreeSet::new()), Err(expected.to_owned()));
+        assert_eq!(of_store(&groups, &[GroupId::new(1)].into()), Ok(()));
     }
 }

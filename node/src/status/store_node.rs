@@ -1,9 +1,9 @@
 //! The admin API's view of a node that is a store: status, readiness, scrub and metrics.
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::BTreeMap, sync::Arc};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{Node, NodeStatus, ScrubReport};
+use securanet_admin::{GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{GroupId, ReplicaId, StoreError},
@@ -11,7 +11,7 @@ use securanet_gateway::{
 };
 use securanet_raft::{Groups, Stores};
 
-use super::{readiness, survey::Survey};
+use super::{gateway_profile, readiness::StoreReadiness, survey::Survey};
 use crate::store::{blob_maintenance::BlobMaintenance, disk::DiskWatch};
 
 /// This node, for the admin API.
@@ -38,8 +38,8 @@ pub(crate) struct StoreNode {
     pub(crate) routes: Option<Vec<String>>,
     /// Tells whether it is draining.
     pub(crate) shutdown: Shutdown,
-    /// When it had started.
-    pub(crate) started: Instant,
+    /// Whether it can serve.
+    pub(crate) readiness: StoreReadiness,
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -88,7 +88,7 @@ impl Node for StoreNode {
             return Err("draining".to_owned());
         }
         self.client.store().accepting().map_err(|error| error.to_string())?;
-        readiness::of_store(&self.groups.status(), self.started.elapsed())
+        self.readiness.check(&self.groups.status())
     }
 
     fn scrub(&self) -> BoxFuture<'_, Result<ScrubReport, String>> {
@@ -107,6 +107,10 @@ impl Node for StoreNode {
 
     fn hand_over(&self, group: GroupId, to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.groups.transfer_leader(group, to))
+    }
+
+    fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
+        gateway_profile::received(&self.survey.reporter.admission)
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -12,6 +12,7 @@ use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
     model::{directory::Cluster, queries},
+    store::client::StoreClient,
 };
 use securanet_kv::rocks::make_directory;
 use securanet_raft::{Groups, Settings, Stores};
@@ -31,6 +32,7 @@ use crate::{
         enrolment::{Enrolment, gateway_timeout_seconds},
     },
     status::{
+        readiness::StoreReadiness,
         report::Reporter,
         startup::{Startup, Step},
         survey::Survey,
@@ -56,6 +58,8 @@ pub(crate) struct LocalStore {
     pub(crate) cluster: Cluster,
     /// Collects the reports of all stores.
     pub(crate) survey: Survey,
+    /// Whether it can serve.
+    pub(crate) readiness: StoreReadiness,
     /// Its membership in a cluster; none for a single node.
     pub(crate) member: Option<Arc<ClusterMember>>,
 }
@@ -124,8 +128,9 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
+        let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
         tracing::info!(shards, "store open");
-        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, member })
+        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, readiness, member })
     }
 }
 

@@ -46,13 +46,24 @@ pub(super) enum Answer {
 #[derive(Clone)]
 pub(crate) struct Account {
     api: AdminApi,
+    address: String,
     path: String,
 }
 
 impl Account {
     /// The account with this address.
     pub(crate) fn new(api: AdminApi, address: &str) -> Self {
-        Self { api, path: format!("/v1/accounts/{}", escape(address)) }
+        Self { api, address: address.to_owned(), path: format!("/v1/accounts/{}", escape(address)) }
+    }
+
+    /// The node's API.
+    pub(super) const fn api(&self) -> &AdminApi {
+        &self.api
+    }
+
+    /// Its address.
+    pub(super) fn address(&self) -> &str {
+        &self.address
     }
 
     /// All mailboxes with their counters, sorted by name.
@@ -153,6 +164,16 @@ impl Account {
             },
         }
     }
+}
+
+/// The UID in a row of [`Account::messages`]. Without one, a listing ends with this row.
+pub(super) fn uid_of(row: &Value) -> u32 {
+    row["uid"].as_u64().and_then(|uid| uid.try_into().ok()).unwrap_or(u32::MAX)
+}
+
+/// The flags in a row of [`Account::messages`].
+pub(super) fn flags_of(row: &Value) -> impl Iterator<Item = &str> {
+    row["flags"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn status(error: &anyhow::Error) -> Option<StatusCode> {

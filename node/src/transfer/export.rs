@@ -15,11 +15,13 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::{
-    account::Account,
+    account::{Account, flags_of, uid_of},
     books,
     folder_names::Folders,
     local::EXPORTED,
-    maildir::{Extra, Extras, Keywords, Subscriptions, maildir_flags, without_flags},
+    maildir::{
+        DOVECOT_KEYWORDS, DOVECOT_SUBSCRIPTIONS, Extra, Extras, Keywords, Subscriptions, maildir_flags, without_flags,
+    },
     progress,
     summary::print_some,
 };
@@ -73,7 +75,7 @@ impl Exporter {
             let name = |folder: &PathBuf| if folder == root { "INBOX".into() } else { file_name(folder) };
             let names: Vec<String> = subscribed.map(|(_, folder)| name(folder)).collect();
             let text = Subscriptions::dovecot_text(names.iter().map(String::as_str));
-            fs::write(root.join("subscriptions"), text).with_context(place)?;
+            fs::write(root.join(DOVECOT_SUBSCRIPTIONS), text).with_context(place)?;
         }
         Ok(made)
     }
@@ -89,9 +91,9 @@ impl Exporter {
             }
             for row in &rows {
                 self.bar.inc(1);
-                let uid = row["uid"].as_u64().and_then(|uid| uid.try_into().ok()).unwrap_or(u32::MAX);
+                let uid = uid_of(row);
                 after = uid;
-                let name = format!("{}.{uid}{EXPORTED}", mailbox["uid_validity"]);
+                let name = message_name(mailbox, uid);
                 if folder.update(&name, row)? {
                     self.skipped += 1;
                     continue;
@@ -120,6 +122,11 @@ impl Exporter {
         );
         Ok(())
     }
+}
+
+/// The file name of a message without its flags.
+pub(super) fn message_name(mailbox: &Value, uid: u32) -> String {
+    format!("{}.{uid}{EXPORTED}", mailbox["uid_validity"])
 }
 
 fn file_name(path: &Path) -> String {
@@ -169,12 +176,11 @@ impl Folder {
 
     /// The path of a message with its flags. Keeps what neither path nor file can hold.
     fn describe(&mut self, name: &str, row: &Value, modified: SystemTime) -> anyhow::Result<PathBuf> {
-        let flags = row["flags"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let known = self.keywords.dovecot_text();
-        let (letters, rest) = maildir_flags(flags, &mut self.keywords);
+        let (letters, rest) = maildir_flags(flags_of(row), &mut self.keywords);
         let keywords = self.keywords.dovecot_text();
         if keywords != known {
-            fs::write(self.path.join("dovecot-keywords"), keywords)?;
+            fs::write(self.path.join(DOVECOT_KEYWORDS), keywords)?;
         }
         let received = (modified != received(row)).then(|| row["internal_date_unix_millis"].as_u64()).flatten();
         let keywords = rest.into_iter().map(str::to_owned).collect();

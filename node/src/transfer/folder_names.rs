@@ -25,7 +25,10 @@ const DOT: &str = "&AC4-";
 /// Prefix of folders that are named by a hash. No other folder has it, because a name has no empty level.
 const HASHED: &str = "..";
 /// The folders of a Maildir.
-const PARTS: [&str; 3] = ["cur", "new", "tmp"];
+pub(super) const PARTS: [&str; 3] = ["cur", "new", "tmp"];
+
+/// The longest file name on common file systems.
+const NAME_BYTES_MAX: usize = 255;
 
 /// The content of [`FILE`].
 #[derive(Default, Serialize, Deserialize)]
@@ -42,6 +45,10 @@ impl Listed {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    fn text(&self) -> io::Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 }
 
@@ -61,12 +68,20 @@ fn hashed(mailbox: &str) -> String {
     format!("{HASHED}{}", &blake3::hash(mailbox.as_bytes()).to_hex()[..32])
 }
 
+/// Whether only [`FILE`] has the name of this folder's mailbox.
+pub(super) fn is_hashed(folder: &str) -> bool {
+    folder
+        .strip_prefix(HASHED)
+        .is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 /// The folder name in earlier releases, in which `a.b` and `a/b` had the same folder.
 fn earlier(mailbox: &str) -> String {
     format!(".{}", mailbox.replace('/', "."))
 }
 
 /// The mailbox names of an imported Maildir.
+#[derive(Default)]
 pub(crate) struct Names(Option<Listed>);
 
 impl Names {
@@ -76,6 +91,11 @@ impl Names {
     /// If [`FILE`] exists and cannot be read.
     pub(crate) fn of(maildir: &Path) -> io::Result<Self> {
         Listed::read(maildir).map(Self)
+    }
+
+    /// Reads the content of [`FILE`].
+    pub(super) fn parse(text: &[u8]) -> io::Result<Self> {
+        Ok(Self(Some(serde_json::from_slice(text)?)))
     }
 
     /// Whether the Maildir is an export with [`FILE`], in which empty folders are mailboxes too.
@@ -139,6 +159,34 @@ impl Allowed {
     }
 }
 
+/// The folders of an archive, which may be unpacked on any file system.
+#[derive(Default)]
+pub(super) struct Portable {
+    listed: Listed,
+    /// In small letters.
+    used: HashSet<String>,
+}
+
+impl Portable {
+    /// Chooses the folder of a mailbox; none for INBOX, which is the Maildir itself.
+    pub(super) fn folder(&mut self, mailbox: &str) -> Option<String> {
+        if mailbox == "INBOX" {
+            return None;
+        }
+        let own = encode(mailbox);
+        if own.len() <= NAME_BYTES_MAX && self.used.insert(own.to_lowercase()) {
+            return Some(own);
+        }
+        self.listed.folders.insert(hashed(mailbox), mailbox.to_owned());
+        Some(hashed(mailbox))
+    }
+
+    /// The content of [`FILE`].
+    pub(super) fn text(&self) -> io::Result<String> {
+        self.listed.text()
+    }
+}
+
 /// The folders of the Maildir that an export writes.
 pub(crate) struct Folders {
     maildir: PathBuf,
@@ -185,8 +233,7 @@ impl Folders {
     /// # Errors
     /// I/O errors.
     pub(crate) fn save(&self) -> io::Result<()> {
-        let text = serde_json::to_string_pretty(&self.listed)? + "\n";
-        replace(&self.maildir.join(FILE), &text, Readers::Everybody)
+        replace(&self.maildir.join(FILE), &self.listed.text()?, Readers::Everybody)
     }
 
     fn choose(&mut self, mailbox: &str) -> String {

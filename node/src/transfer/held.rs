@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{
-    account::{Account, is_missing},
+    account::{Account, is_missing, uid_of},
     content::Digest,
 };
 
@@ -45,7 +45,7 @@ impl Held {
                 return Ok(());
             }
             for row in rows {
-                let uid = row["uid"].as_u64().and_then(|uid| uid.try_into().ok()).unwrap_or(u32::MAX);
+                let uid = uid_of(&row);
                 self.last_listed_uid = uid;
                 if !self.known.contains(&uid) {
                     self.unread.entry(row["size_bytes"].as_u64().unwrap_or_default()).or_default().push(uid);

@@ -1,4 +1,4 @@
-//! Import of a Maildir or an mbox file.
+//! Import of a Maildir or an mbox file, and the choice between them and an archive.
 
 use std::{collections::HashMap, fs, path::Path};
 
@@ -6,7 +6,7 @@ use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
-    flags,
+    archive, flags,
     folder_names::Allowed,
     maildir::{self, Folder},
     mbox::{self, Mbox},
@@ -17,7 +17,7 @@ use super::{
 /// Contained in the names of exported messages.
 pub(super) const EXPORTED: &str = ".securanet";
 /// A larger file is skipped. No store accepts more.
-const MESSAGE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const MESSAGE_BYTES_MAX: u64 = 1 << 30;
 
 /// A Maildir or an mbox file, and the mailboxes for its messages.
 pub(crate) struct LocalSource<'a> {
@@ -28,17 +28,24 @@ pub(crate) struct LocalSource<'a> {
     pub(crate) by_label: bool,
 }
 
-/// Imports a Maildir or an mbox file.
+/// Imports a Maildir, an archive or an mbox file.
 pub(super) async fn import(source: &LocalSource<'_>, target: &mut Target) -> anyhow::Result<()> {
-    let metadata = fs::metadata(source.path).with_context(|| source.path.display().to_string())?;
-    if metadata.is_dir() { import_maildir(source, target).await } else { import_mbox(source, target).await }
+    let place = || source.path.display().to_string();
+    let metadata = fs::metadata(source.path).with_context(place)?;
+    if metadata.is_dir() {
+        import_maildir(source, target).await
+    } else if metadata.is_file() && archive::is_archive(source.path).with_context(place)? {
+        archive::import(Box::new(fs::File::open(source.path)?), source.mailbox, target).await.with_context(place)
+    } else {
+        import_mbox(source, target).await
+    }
 }
 
 async fn import_maildir(source: &LocalSource<'_>, target: &mut Target) -> anyhow::Result<()> {
     let mut folders = maildir::folders(source.path, source.mailbox)?;
     let mut allowed = Allowed::default();
     for folder in &mut folders {
-        folder.mailbox = allowed.name(&folder.mailbox);
+        folder.mailbox = target.place(allowed.name(&folder.mailbox));
     }
     target.summary.notes.extend(allowed.notes());
     for folder in &folders {
@@ -84,7 +91,7 @@ fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
 
 /// Gives the decoded name to a mailbox that an earlier release has imported under the name of its folder.
 async fn rename_earlier(folder: &Folder, target: &mut Target) -> anyhow::Result<()> {
-    let Some(earlier) = &folder.earlier else { return Ok(()) };
+    let Some(earlier) = folder.earlier.as_ref().filter(|_| target.prefix().is_none()) else { return Ok(()) };
     let levels: Vec<&str> = folder.mailbox.split('/').collect();
     if levels.len() != earlier.len() {
         return Ok(());
@@ -157,7 +164,7 @@ impl Sorter {
         if let Some(prepared) = self.prepared.get(name) {
             return Ok(prepared.clone());
         }
-        let mailbox = self.allowed.name(name);
+        let mailbox = target.place(self.allowed.name(name));
         let failed = target.create([mailbox.clone()]).await?;
         let prepared = failed.is_empty().then_some(mailbox);
         target.subscribe(prepared.clone()).await?;

@@ -4,6 +4,7 @@
 //! missing. An export skips messages that are in the Maildir already.
 
 pub(crate) mod account;
+pub(crate) mod archive;
 mod books;
 pub(crate) mod cards;
 mod content;
@@ -15,6 +16,7 @@ pub(crate) mod imap;
 pub(crate) mod local;
 mod maildir;
 mod mbox;
+pub(crate) mod prefix;
 mod state;
 mod summary;
 mod target;
@@ -22,7 +24,7 @@ mod target;
 use indicatif::{ProgressBar, ProgressStyle};
 
 pub(crate) use self::export::export;
-use self::{account::Account, imap::server::ImapServer, local::LocalSource, target::Target};
+use self::{account::Account, imap::server::ImapServer, local::LocalSource, prefix::Prefix, target::Target};
 use crate::api::AdminApi;
 
 /// Limits the output; the total is printed too.
@@ -35,29 +37,38 @@ fn progress(total: u64, what: &str) -> anyhow::Result<ProgressBar> {
 
 /// What an import reads.
 pub(crate) enum Source<'a> {
-    /// A Maildir or an mbox file.
+    /// A Maildir, an archive or an mbox file.
     Local(LocalSource<'a>),
+    /// An archive on standard input, and the mailbox for the top level of its Maildir.
+    Input { mailbox: &'a str },
     /// An account on another server; `host` may have a port.
     Imap { host: &'a str, options: &'a ImapServer },
 }
 
 /// Adds to the account with this address what it lacks of the source.
-pub(crate) async fn import(api: &AdminApi, address: &str, source: Source<'_>) -> anyhow::Result<()> {
+pub(crate) async fn import(
+    api: &AdminApi,
+    address: &str,
+    source: Source<'_>,
+    prefix: Option<Prefix>,
+) -> anyhow::Result<()> {
     let account = Account::new(api.clone(), address);
     let _lock = state::lock(address)?;
-    let mut target = Target::open(account).await?;
+    let mut target = Target::open(account, prefix).await?;
     let done = match &source {
         Source::Local(source) => local::import(source, &mut target).await,
+        Source::Input { mailbox } => archive::import(Box::new(std::io::stdin()), mailbox, &mut target).await,
         Source::Imap { host, options } => imap::import(address, host, options, &mut target).await,
     };
     if done.is_err() && target.summary.is_empty() {
         return done;
     }
+    target.show_prefix().await?;
     // Also when the import ends early, the user sees what was done.
     let printed = target.summary.print();
     done?;
     if let Source::Local(source) = source {
-        books::import(api, address, source.path).await?;
+        books::import(&target, source.path).await?;
     }
     printed
 }

@@ -7,7 +7,9 @@ use serde_json::Value;
 use super::{
     account::{Account, Answer, NewMessage},
     content::{Digest, has_only_bare_lf, to_crlf},
+    folder_names::Allowed,
     held::Held,
+    prefix::Prefix,
     summary::Summary,
 };
 
@@ -30,6 +32,9 @@ pub(crate) struct Incoming {
 /// The account of an import.
 pub(crate) struct Target {
     account: Account,
+    prefix: Option<Prefix>,
+    /// Names that are too long with the prefix.
+    shortened: Allowed,
     /// UIDVALIDITY of all mailboxes by name.
     mailboxes: BTreeMap<String, u32>,
     /// Names of mailboxes by special use (`\Sent`).
@@ -42,9 +47,11 @@ pub(crate) struct Target {
 
 impl Target {
     /// Lists the account's mailboxes.
-    pub(crate) async fn open(account: Account) -> anyhow::Result<Self> {
+    pub(crate) async fn open(account: Account, prefix: Option<Prefix>) -> anyhow::Result<Self> {
         let mut target = Self {
             account,
+            prefix,
+            shortened: Allowed::default(),
             mailboxes: BTreeMap::new(),
             special_uses: HashMap::new(),
             held: HashMap::new(),
@@ -68,9 +75,37 @@ impl Target {
         Ok(())
     }
 
-    /// The mailbox with a special use (`\Sent`).
+    /// The account.
+    pub(super) const fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// The mailbox below which everything is imported.
+    pub(super) const fn prefix(&self) -> Option<&Prefix> {
+        self.prefix.as_ref()
+    }
+
+    /// The mailbox here for an allowed name of the source. All other methods take the result.
+    pub(super) fn place(&mut self, name: String) -> String {
+        match &self.prefix {
+            Some(prefix) => self.shortened.name(&format!("{}/{name}", prefix.as_str())),
+            None => name,
+        }
+    }
+
+    /// Subscribes the prefix and its parents, without which some mail clients hide the mailboxes below.
+    pub(super) async fn show_prefix(&mut self) -> anyhow::Result<()> {
+        let Some(prefix) = self.prefix.clone().filter(|prefix| self.mailboxes.contains_key(prefix.as_str())) else {
+            return Ok(());
+        };
+        self.summary.notes.insert(0, format!("the imported mailboxes are below {}", prefix.as_str()));
+        self.summary.notes.extend(self.shortened.notes());
+        self.subscribe(prefix.mailboxes()).await
+    }
+
+    /// The account's mailbox with a special use (`\Sent`); none with a prefix, because the source is another person's.
     pub(crate) fn special_use(&self, attribute: &str) -> Option<&str> {
-        self.special_uses.get(attribute).map(String::as_str)
+        self.special_uses.get(attribute).filter(|_| self.prefix.is_none()).map(String::as_str)
     }
 
     /// UIDVALIDITY of a mailbox; none if it does not exist.

@@ -130,8 +130,12 @@ async fn removed_replica_with_a_longer_log_changes_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_cannot_recover_a_running_group() {
     let cluster = Cluster::three().await;
-    let command = Command::Recover(Recover::Queues { shards: SHARDS });
     let leader = cluster.leader(1).await;
-    let refused = run(&cluster.nodes[&leader].groups, execute(1, 1, vec![command])).await.unwrap_err();
-    assert!(matches!(&refused, StoreError::Internal(why) if why.contains("group recover")), "{refused}");
+    let groups = &cluster.nodes[&leader].groups;
+    groups.raise_levels(securanet_model::level::Level::NEWEST).await.unwrap();
+    let queues = Recover::Queues { shards: SHARDS };
+    for command in [Command::Recover(queues.clone()), Command::RecoverByClock(now(), queues)] {
+        let refused = run(groups, execute(1, 1, vec![command])).await.unwrap_err();
+        assert!(matches!(&refused, StoreError::Internal(why) if why.contains("group recover")), "{refused}");
+    }
 }

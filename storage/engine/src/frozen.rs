@@ -8,6 +8,7 @@ mod contacts;
 pub(crate) mod defence;
 mod nodes;
 mod outbound;
+mod recovery;
 mod source;
 mod sts;
 mod tls_reports;

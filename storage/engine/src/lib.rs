@@ -42,10 +42,13 @@ use securanet_model::{
     request::{Execute, Proposal, Recover, Topic},
 };
 
-use crate::tx::{ReadView, Tx};
 pub use crate::{
     admission::{Admission, admit, delivery_rows},
     keys::Space,
+};
+use crate::{
+    counter_jump::Jump,
+    tx::{ReadView, Tx},
 };
 
 /// A failure after which the replica must stop: if it skipped the entry, replicas would differ.
@@ -132,7 +135,10 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         Command::Queue(command) if !in_directory => Reply::Queue(queue::apply(tx, clock, command)?),
         Command::Outbound(command) if !in_directory => Reply::Outbound(queue::outbound::apply(tx, clock, command)?),
         Command::Recover(command) if in_directory == matches!(command, Recover::Directory { .. }) => {
-            recover::apply(tx, clock, command)?
+            recover::apply(tx, clock, Jump::FIXED, command)?
+        }
+        Command::RecoverByClock(copied, command) if in_directory == matches!(command, Recover::Directory { .. }) => {
+            recover::apply(tx, clock, Jump::by_clock(*copied, clock), command)?
         }
         Command::RaiseLevel(to) => Reply::Level(level::raise(tx, *to)?),
         Command::Contacts(owner, book, command) if in_directory == (*owner == Owner::Company) => {
@@ -146,7 +152,8 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         | Command::Deliver(_)
         | Command::Queue(_)
         | Command::Outbound(_)
-        | Command::Recover(_) => Reply::WrongGroup,
+        | Command::Recover(_)
+        | Command::RecoverByClock(..) => Reply::WrongGroup,
     })
 }
 

@@ -6,21 +6,21 @@
 
 use securanet_model::{Reply, UnixMillis, request::Recover};
 
-use crate::{EngineError, account, directory, queue, tx::Tx};
+use crate::{EngineError, account, counter_jump::Jump, directory, queue, tx::Tx};
 
 /// Applies one part of the recovery. The caller has checked that the command fits the kind of group.
-pub(crate) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, recover: &Recover) -> Result<Reply, EngineError> {
+pub(crate) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, jump: Jump, recover: &Recover) -> Result<Reply, EngineError> {
     let mailboxes = match recover {
         Recover::Directory { lost } => {
-            directory::recover(tx, lost)?;
-            crate::contacts::recover(tx, None)?;
+            directory::recover(tx, jump, lost)?;
+            crate::contacts::recover(tx, jump, None)?;
             0
         }
         Recover::Queues { shards } => {
-            queue::recover(tx, clock, *shards)?;
+            queue::recover(tx, clock, jump, *shards)?;
             0
         }
-        Recover::Accounts { first, last } => account::recover(tx, clock, (*first, *last))?,
+        Recover::Accounts { first, last } => account::recover(tx, clock, jump, (*first, *last))?,
     };
     Ok(Reply::Recovered { mailboxes })
 }

@@ -405,6 +405,16 @@ pub enum DirectoryCommand {
     Source(SourceCommand),
     /// Changes counters, bans, restrictions of accounts or DMARC reports.
     Protection(Box<ProtectionCommand>),
+    /// Adds one member to an existing list, or removes one; the other members stay as they are at that moment. Adding a
+    /// member again changes nothing. Removing an address that is no member is refused.
+    SetListMember {
+        /// The list.
+        list: Address,
+        /// The member; a new one must exist or be external.
+        member: Address,
+        /// Whether it is added.
+        is_member: bool,
+    },
 }
 
 impl DirectoryCommand {
@@ -414,6 +424,7 @@ impl DirectoryCommand {
             Self::Lifecycle(command) => command.properties(),
             Self::Source(command) => command.properties(),
             Self::Protection(command) => command.properties(),
+            Self::SetListMember { .. } => Properties::new(Level::LIST_MEMBERS, Messages::None),
             Self::Initialise { .. }
             | Self::CreateDomain { .. }
             | Self::UpdateDomain { .. }

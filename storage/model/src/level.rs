@@ -35,7 +35,7 @@ impl Level {
     /// Adds [`crate::protection`] and [`crate::screening`]: their commands, queries, tables and policies, delivery to
     /// Junk, header fields of outbound messages, and holds of senders.
     pub const SIXTH: Self = Self(6);
-    /// Adds the table of changed accounts, and the policies for findings of clamd that are not malware.
+    /// Adds the table of changed accounts, recovery by the clock, and the policies for findings of clamd that are not malware.
     pub const SEVENTH: Self = Self(7);
     /// The newest level that this release knows.
     pub const NEWEST: Self = Self::SEVENTH;
@@ -62,6 +62,12 @@ impl Level {
     pub const FORWARDING_HOLD: Self = Self::SEVENTH;
     /// Policies for findings of clamd that are not malware.
     pub const SIGNATURE_CLASSES: Self = Self::SEVENTH;
+    /// [`Command::RecoverByClock`].
+    pub const RECOVERY_BY_CLOCK: Self = Self::SEVENTH;
+    /// Changes of one member of a list.
+    pub const LIST_MEMBERS: Self = Self::SEVENTH;
+    /// The counter of addresses that hide those of clients.
+    pub const HIDDEN_CLIENTS: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

@@ -201,6 +201,9 @@ pub enum ProtectionCommand {
 impl ProtectionCommand {
     pub(crate) fn properties(&self) -> Properties<'_> {
         match self {
+            Self::Count(batch) if batch.counts.iter().any(|count| matches!(count.0, Counter::HiddenClients(_))) => {
+                Properties::new(Level::HIDDEN_CLIENTS, Messages::None)
+            }
             Self::Count(..)
             | Self::Ban(..)
             | Self::Unban(..)
@@ -289,6 +292,8 @@ pub enum ProtectionQuery {
     DmarcReportsDue(UnixMillis),
     /// The DMARC report of a day and a domain.
     DmarcReport(u32, DomainName),
+    /// The addresses of [`Counter::HiddenClients`] that were counted in the slot of this time or later; at most 100.
+    HiddenClients(UnixMillis),
 }
 
 /// Answer to a [`ProtectionQuery`].
@@ -308,6 +313,8 @@ pub enum ProtectionAnswer {
     DmarcReportsDue(Vec<(u32, DomainName)>),
     /// To `DmarcReport`.
     DmarcReport(Option<DmarcReport>),
+    /// To `HiddenClients`.
+    HiddenClients(Vec<Network>),
 }
 
 /// A keyed hash of a login name or another text.

@@ -39,6 +39,9 @@ pub enum Command {
     Contacts(Owner, String, BookCommand),
     /// To the quarantine, the records or the training jobs (shards only).
     Screening(ScreeningCommand),
+    /// Like [`Command::Recover`], but counters jump by the clock, so that two recoveries of the same copy assign different
+    /// numbers. The time is that of the copy's last log entry.
+    RecoverByClock(UnixMillis, Recover),
 }
 
 impl Command {
@@ -62,6 +65,7 @@ impl Command {
             Self::RaiseLevel(_) => Properties::new(Level::FIRST, Messages::None),
             Self::Contacts(_, _, command) => command.properties(),
             Self::Screening(command) => command.properties(),
+            Self::RecoverByClock(..) => Properties::new(Level::RECOVERY_BY_CLOCK, Messages::None),
         }
     }
 
@@ -84,9 +88,12 @@ impl Command {
             Self::Outbound(command) => command.local_recipients(),
             Self::Screening(command) => command.local_recipients(),
             // They change one account, address book or group, and deliver to none.
-            Self::Directory(_) | Self::Account(..) | Self::Recover(_) | Self::RaiseLevel(_) | Self::Contacts(..) => {
-                LocalRecipients::None
-            }
+            Self::Directory(_)
+            | Self::Account(..)
+            | Self::Recover(_)
+            | Self::RecoverByClock(..)
+            | Self::RaiseLevel(_)
+            | Self::Contacts(..) => LocalRecipients::None,
         }
     }
 }
@@ -319,7 +326,7 @@ pub enum Topic {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum StoreError {
     /// No quorum, no leader, or the commit timed out. The request may still be applied later.
-    #[error("the store cannot commit: {0}")]
+    #[error("the store is unavailable: {0}")]
     Unavailable(String),
     /// The node is shutting down.
     #[error("the store is shutting down")]

@@ -41,6 +41,19 @@ async function addLdapServer(host) {
   Services.prefs.setStringPref("ldap_2.autoComplete.directoryServer", id);
 }
 
+function shown(card) {
+  const values = ["bday", "anniversary", "note"].map(name => [name, card.vCardProperties.getFirstValue(name)]);
+  return [card.displayName, { email: card.primaryEmail, ...Object.fromEntries(values) }];
+}
+
+async function edit(book, card) {
+  const stored = () => book.childCards.find(other => other.UID == card.UID).getProperty("_etag", "");
+  const before = stored();
+  card.vCardProperties.addValue("note", "edited");
+  book.modifyCard(card);
+  await until("the edited card is on the server", () => stored() != before);
+}
+
 return (async () => {
   Services.io.offline = false;
   Cc["@mozilla.org/security/x509certdb;1"].getService(Ci.nsIX509CertDB).addCertFromBase64(certificate, "CT,,");
@@ -50,11 +63,15 @@ return (async () => {
     .getAddressBooksForAccount(address, password, `https://${domain}`, true);
   const [own, company] = await Promise.all(found.map(book => book.create()));
   await until("both books are synchronised", () => company.childCards.length == 2 && own.getStringValue("carddav.token", ""));
+  await until("the own book has its cards", () => own.childCards.length == 2);
+  const cards = Object.fromEntries(own.childCards.map(shown));
+  const photos = own.childCards.map(one => one.photoURL);
+  for (const one of own.childCards) await edit(own, one);
 
   const card = Cc["@mozilla.org/addressbook/cardproperty;1"].createInstance(Ci.nsIAbCard);
   card.displayName = "Zoë";
   own.addCard(card);
-  await until("the new card is on the server", () => own.childCards[0]?.getProperty("_etag", ""));
+  await until("the new card is on the server", () => own.childCards.filter(one => one.getProperty("_etag", "")).length == 3);
 
   const carddav = await complete("addrbook", identity);
   await addLdapServer(incoming.hostname);
@@ -62,6 +79,8 @@ return (async () => {
     incoming: `${incoming.type} ${incoming.hostname}:${incoming.port}`,
     outgoing: `${outgoing.hostname}:${outgoing.port}`,
     books: found.map(book => book.name),
+    cards,
+    photos,
     carddav,
     ldap: await complete("ldap", identity),
     phone: company.childCards.map(one => one.vCardProperties.getFirstValue("tel")).find(Boolean),

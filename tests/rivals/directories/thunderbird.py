@@ -1,4 +1,4 @@
-"""Lets Thunderbird set up an account from its address, and complete a name. Prints the results as JSON.
+"""Lets Thunderbird set up an account from its address, edit cards and complete a name. Prints the results as JSON.
 
 usage: thunderbird.py FOLDER CA ADDRESS PASSWORD LDAPS_PORT TEXT HOST...
 

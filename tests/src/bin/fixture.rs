@@ -117,7 +117,7 @@ fn mail(server: &Server) -> anyhow::Result<()> {
 }
 
 fn contacts_and_protection(server: &Server) -> anyhow::Result<()> {
-    wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+    wait("the level is raised", || Ok(server.log().contains("all groups have the newest level")))?;
     server.command("contact add supplier@remote.example --name Supplier --phone +4930123")?;
     server.command(&format!("contact set {} --department Sales", address("ann")))?;
     server.command("ban add 198.18.0.0/24 --for 30d --reason scanner")?;

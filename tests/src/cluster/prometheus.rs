@@ -10,11 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{http::Api, ports::free_port, sites::Sites};
+use super::{http::Api, node::Node, ports::free_port, sites::Sites};
 use crate::test_network::unpack;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/prometheus/*.rules.yaml");
@@ -50,8 +50,13 @@ impl Prometheus {
 
     /// Scrapes the running nodes at their current ports; returns after the first scrape of each.
     pub fn scrape(&self, sites: &Sites) -> anyhow::Result<()> {
+        self.scrape_only(sites.all_nodes())
+    }
+
+    /// The same for some nodes; other targets vanish.
+    pub fn scrape_only<'n>(&self, nodes: impl IntoIterator<Item = &'n Node>) -> anyhow::Result<()> {
         let targets: BTreeSet<String> =
-            sites.all_nodes().filter_map(|node| Some(node.address("admin")?.to_string())).collect();
+            nodes.into_iter().filter_map(|node| Some(node.address("admin")?.to_string())).collect();
         fs::write(self.folder.path().join("targets"), json!([{ "targets": targets }]).to_string())?;
         fs::rename(self.folder.path().join("targets"), self.folder.path().join("targets.json"))?;
         self.wait("all nodes are scraped", || self.labels("up==1", "instance").is_superset(&targets))
@@ -76,6 +81,27 @@ impl Prometheus {
     /// Waits until none of them is active.
     pub fn await_resolved(&self, alerts: &[&str]) -> anyhow::Result<()> {
         self.wait(&format!("{alerts:?} are inactive"), || !alerts.iter().any(|alert| self.is_active(alert)))
+    }
+
+    /// Waits until no alert is pending or firing, after the rules have seen several scrapes.
+    pub fn await_silence(&self) -> anyhow::Result<()> {
+        self.await_result("min(count_over_time(up[1m])) >= 3")?;
+        self.wait("no alert is active", || self.values("ALERTS").is_ok_and(|alerts| alerts.is_empty()))
+    }
+
+    /// Waits until a query has a result.
+    pub fn await_result(&self, query: &str) -> anyhow::Result<()> {
+        self.wait(query, || self.values(query).is_ok_and(|values| !values.is_empty()))
+    }
+
+    /// The values of the result of a query; an error if it is not valid.
+    pub fn values(&self, query: &str) -> anyhow::Result<Vec<f64>> {
+        let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let (status, body) = self.api.request("GET", &format!("/api/v1/query?query={encoded}"), None)?;
+        ensure!(status == 200, "{query}: {body}");
+        let answer: Value = serde_json::from_str(&body)?;
+        let series = answer["data"]["result"].as_array().context("no result")?;
+        series.iter().map(|series| Ok(series["value"][1].as_str().context("no value")?.parse()?)).collect()
     }
 
     /// Waits until a query, which is encoded for a URL, finds no group.

@@ -212,3 +212,21 @@ fn node_of_another_cluster_is_refused_with_the_reason() {
     assert!(reply.starts_with("451"), "{reply}");
     assert!(gateway.cli(&["status"], "").unwrap().contains("!! store 127.0.0.1"));
 }
+
+#[test]
+fn store_prints_the_dns_records_of_its_gateway() {
+    let store = Server::start_store(&["ann"]).unwrap();
+    let dns = |node: &Server| node.cli(&["domain", "dns", securanet_tests::server::DOMAIN], "");
+    let refusal = dns(&store).unwrap_err().to_string();
+    assert!(refusal.contains("no gateway has sent its settings"), "{refusal}");
+
+    let config = "[delivery]\negress_addresses = ['192.0.2.10']\n\
+                  [[listener]]\nname = 'public'\nprotocol = 'imap'\naddress = '127.0.0.1:0'\nadvertise = ':143'\n";
+    let gateway = store.start_gateway("front", Options { config: config.to_owned(), ..Options::default() }).unwrap();
+    wait_until("the gateway connects", || dns(&store).is_ok());
+    let records = dns(&store).unwrap();
+    assert_eq!(records, dns(&gateway).unwrap());
+    for part in ["IN TXT \"v=spf1 ip4:192.0.2.10 -all\"", "_imap._tcp.test.example. IN SRV 10 1 143 "] {
+        assert!(records.contains(part), "{part} is not in {records}");
+    }
+}

@@ -12,5 +12,7 @@ mod outbound_sites;
 mod probes;
 mod quarantine;
 mod recover;
+mod restore;
+mod single_node;
 mod sites;
 mod stalled_disk;

@@ -1,6 +1,6 @@
-//! The probes of a store during its start.
+//! The probes of nodes during a start, an election and the loss of the majority.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use securanet_tests::{
     probes::{get, wait_until},
@@ -35,4 +35,51 @@ fn probes_are_answered_while_a_store_waits_for_its_cluster() {
     wait_until("the second store is ready", || get(port, "/readyz") == Some((200, "ready".to_owned())));
     assert_eq!(get(port, "/startedz"), Some((200, "started".to_owned())));
     assert_eq!(second.port("probes"), port);
+}
+
+fn with_probes() -> Options {
+    Options { config: format!("[probes]\naddress = \"127.0.0.1:{}\"\n", free_port()), ..Options::default() }
+}
+
+fn readiness(node: &Server) -> (u16, String) {
+    get(node.port("probes"), "/readyz").expect("the probes are open")
+}
+
+fn status(via: &Server) -> serde_json::Value {
+    serde_json::from_str(&via.command("status --json").unwrap()).unwrap()
+}
+
+#[test]
+fn nodes_are_ready_during_an_election_and_unready_without_a_majority() {
+    let mut a = Server::create_cluster("a", &[]).unwrap();
+    let mut b = Server::member("b", with_probes()).unwrap();
+    let mut c = Server::member("c", with_probes()).unwrap();
+    a.add_node(&mut b).unwrap();
+    a.add_node(&mut c).unwrap();
+    let gateway = a.start_gateway("g", with_probes()).unwrap();
+    wait_until("all three vote", || status(&c)["survives"]["any_node"] == true);
+    wait_until("all are ready", || [&b, &c, &gateway].iter().all(|node| readiness(node).0 == 200));
+
+    a.kill();
+    wait_until("other nodes lead", || {
+        for node in [&b, &c, &gateway] {
+            assert_eq!(readiness(node), (200, "ready".to_owned()));
+        }
+        let status = status(&c);
+        status["groups"].as_array().unwrap().iter().all(|group| group["leader"] == "b" || group["leader"] == "c")
+    });
+
+    b.kill();
+    let lost = Instant::now();
+    for node in [&c, &gateway] {
+        wait_until("the node is unready", || readiness(node).0 == 503);
+        assert!(readiness(node).1.contains("reaches no majority"), "{:?}", readiness(node));
+    }
+    assert!(lost.elapsed() < Duration::from_secs(15), "{:?}", lost.elapsed());
+    // After an orderly stop it has its state and starts without other stores. It remembers the leaders from before.
+    c.terminate().unwrap();
+    c.restart().unwrap();
+    assert_eq!(readiness(&c).0, 503);
+    b.restart().unwrap();
+    wait_until("all are ready again", || [&b, &c, &gateway].iter().all(|node| readiness(node).0 == 200));
 }

@@ -108,15 +108,18 @@ fn cluster_is_recovered_from_one_of_three_sites() {
         first.iter().all(|line| lines.next() == Some(line)) && lines.next().unwrap().contains("has no leader")
     });
     assert!(c.cli(&["status"], "").unwrap().contains("survives the loss of any node: NO, of any site: NO"));
+    let read = refused(&c, &["account", "list"]);
+    assert!(read.contains("with a majority") && read.contains("`securanet status`"), "{read}");
+    assert!(!read.contains("few seconds") && !read.contains("commit"), "{read}");
     assert!(refused(&c, &["group", "recover"]).contains("stop this node first"));
     c.kill();
     assert!(refused(&c, &["group", "recover"]).contains("--consent \"remove a b\""));
     assert!(refused(&c, &["group", "recover", "--consent", "remove a"]).contains("nothing was changed"));
     let printed = c.cli(&["group", "recover", "--consent", "remove a b"], "").unwrap();
     assert!(printed.contains("everything after log entry") && printed.contains("node a: no response"), "{printed}");
+    assert!(c.cli(&["group", "recover", "--consent", "remove a b"], "").unwrap().contains("recovered already"));
     assert!(
-        refused(&c, &["group", "recover", "--consent", "remove a b"])
-            .contains("no group can or must be recovered here")
+        refused(&c, &["group", "recover", "--consent", "remove a"]).contains("no group can or must be recovered here")
     );
     c.restart().unwrap();
 

@@ -157,15 +157,15 @@ fn rfc_6352_reports_search_convert_and_refuse_bad_xml() -> anyhow::Result<()> {
         ensure!(statuses(&response) == "z=200 none=404");
         Ok(response.elements("card:address-data").concat().replace("&#13;", "\r"))
     };
-    ensure!(multiget("<c:address-data/>")? == four && multiget("<c:address-data version='4.0'/>")? == four);
+    ensure!(multiget("<c:address-data version='4.0'/>")? == four);
     let three = multiget("<c:address-data content-type='text/vcard' version='3.0'/>")?;
+    ensure!(three.contains("VERSION:3.0") && three.to_uppercase().contains("EMAIL;TYPE=PREF:"), "{three}");
     ensure!(
-        three.contains("VERSION:3.0") && three.contains("EMAIL;TYPE=PREF:") && !three.contains("GENDER"),
-        "{three}"
+        multiget("<c:address-data/>")? == three && ann.expect(200, &format!("GET {book}z"), &[], "")?.body == three
     );
     ensure!(ann.expect(200, &format!("GET {book}z"), &["Accept: text/vcard; version=3.0"], "")?.body == three);
     ensure!(
-        multiget("<c:address-data><c:prop name='FN'/></c:address-data>")?
+        multiget("<c:address-data version='4.0'><c:prop name='FN'/></c:address-data>")?
             == "BEGIN:VCARD\r\nVERSION:4.0\r\nFN:Zoë\r\nEND:VCARD\r\n"
     );
 

@@ -4,6 +4,7 @@ use anyhow::ensure;
 use securanet_tests::{
     contacts::{self, Client, between, card, import},
     dialogue::Dialogue,
+    probes::wait_until,
 };
 
 #[test]
@@ -101,5 +102,30 @@ fn rfc_4513_reading_needs_a_protected_bind_and_writing_is_refused() -> anyhow::R
         let notice: String = std::iter::from_fn(|| client.line().ok()).collect();
         ensure!(notice.contains(cause), "{notice}");
     }
+    Ok(())
+}
+
+#[test]
+fn numbers_aliases_and_plain_letters_find_their_entry() -> anyhow::Result<()> {
+    let server = contacts::start(&["ann", "bob"])?;
+    let ann = Client::new(&server, "ann");
+    server.cli(&["contact", "add", "l@remote.example", "--name", "Łukasz Sø", "--phone", "+49 30 5550-123"], "")?;
+    for filter in ["(telephoneNumber=+49305550123)", "(telephoneNumber=*5550123)", "(cn=lukasz  so)"] {
+        ensure!(ann.search(filter, "mail")? == ["l@remote.example"], "{filter}");
+    }
+    server.command("alias add sales@test.example bob@test.example")?;
+    wait_until("the alias is found", || ann.search("(mail=sales@*)", "mail").unwrap() == ["bob@test.example"]);
+    let addresses = ann.search("(proxyAddresses=smtp:sales@test.example)", "proxyAddresses")?;
+    ensure!(addresses == ["SMTP:bob@test.example", "smtp:sales@test.example"], "{addresses:?}");
+    server.command("alias remove sales@test.example")?;
+    wait_until("the alias is gone", || ann.search("(anr=sales)", "mail").unwrap().is_empty());
+
+    let lines = "EMAIL:old@remote.example|EMAIL;TYPE=pref:new@remote.example|\
+        ADR;TYPE=home:;;Elm Road 1;Lund;;22100;|ADR;TYPE=work:;;Dock 2;Kiel;;;Germany";
+    ann.expect(201, &format!("PUT {}contacts/p", ann.home()?), &[], &card("p", "Petra", lines))?;
+    let (_, entry) = ann.ldap("ldapsearch", "ldaps", &["-LLL", "-b", "ou=contacts", "(cn=petra)"], "")?;
+    ensure!(entry.lines().find_map(|line| line.strip_prefix("mail: ")) == Some("new@remote.example"), "{entry}");
+    let parts = ["street", "l", "postalCode", "co"].map(|name| between(&entry, &format!("\n{name}: "), "\n").join("+"));
+    ensure!(parts == ["Dock 2", "Kiel", "", "Germany"], "{entry}");
     Ok(())
 }

@@ -4,5 +4,6 @@
 mod carddav;
 mod cluster;
 mod company;
+mod imports;
 mod ldap;
 mod setup;

@@ -121,8 +121,9 @@ fn trace_finds_mail_that_was_delivered_at_once() {
     let (ann, bob) = (address("ann"), address("bob"));
     let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO").unwrap();
     let message = "From: x@y.example\r\nMessage-ID: <here@y.example>\r\n\r\ntext\r\n";
-    smtp.deliver("s@y.example", &["ann"], message).unwrap();
-    for id in ["here@y.example", "<here@y.example>"] {
+    let reply = smtp.deliver("s@y.example", &["ann"], message).unwrap();
+    let log_id = reply.split_whitespace().last().unwrap();
+    for id in ["here@y.example", "<here@y.example>", log_id] {
         let output = server.cli(&["trace", id, "--to", &ann], "").unwrap();
         for part in [&format!("in INBOX of {ann}, UID 1,"), "from <s@y.example> to ", "received from "] {
             assert!(output.contains(part), "{part}: {output}");
@@ -130,6 +131,9 @@ fn trace_finds_mail_that_was_delivered_at_once() {
     }
     let nowhere = server.cli(&["trace", "here@y.example", "--to", &bob], "").unwrap_err().to_string();
     assert!(nowhere.contains("search the log"), "{nowhere}");
+    assert!(server.cli(&["trace", log_id, "--to", &bob], "").is_err());
+    let not_queued = server.cli(&["trace", log_id], "").unwrap_err().to_string();
+    assert!(not_queued.contains("--to ADDRESS"), "{not_queued}");
 }
 
 #[test]
@@ -151,4 +155,38 @@ fn rfc_4865_held_mail_is_released_on_time_after_a_crash() {
     submit(&server, &address("carl"), "HOLDFOR=1", "");
     wait_for(&server, "carl", 1);
     assert_eq!((inbox(&server, "bob").len(), inbox(&server, "ann").len()), (1, 0), "delivered once, without a report");
+}
+
+/// Waits for a line of the log that has all these parts.
+fn logged(server: &Server, parts: &[&str]) -> String {
+    let began = Instant::now();
+    loop {
+        let log = server.log();
+        if let Some(line) = log.lines().find(|line| parts.iter().all(|part| line.contains(part))) {
+            return line.to_owned();
+        }
+        assert!(began.elapsed() < Duration::from_secs(40), "no line has {parts:?}: {log}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn log_names_local_recipients_and_a_new_postmaster() {
+    let server = Server::start(&["ann", "bob"]).unwrap();
+    let (ann, bob) = (address("ann"), address("bob"));
+    let mut smtp = Dialogue::smtp(server.address("smtp"), "EHLO").unwrap();
+    let mut line_of = |to: &[&str]| {
+        let reply = smtp.deliver("s@y.example", to, "From: x@y.example\r\n\r\ntext\r\n").unwrap();
+        logged(&server, &[reply.split_whitespace().last().unwrap(), "outcome="])
+    };
+    let line = line_of(&["ann", "bob"]);
+    assert!(line.contains(&format!(" to=\"{ann}, {bob}\"")) && !line.contains("accounts="), "{line}");
+    let line = line_of(&["abuse"]);
+    assert!(line.contains(&format!(" to=\"{}\" accounts=\"{ann}\"", address("abuse"))), "{line}");
+
+    submit(&server, &address("abuse"), "HOLDFOR=2", "");
+    logged(&server, &["queued message delivered", &format!("accounts=\"{ann}\"")]);
+
+    server.cli(&["account", "suspend", &ann], "").unwrap();
+    logged(&server, &["WARN", "postmaster or abuse changed", &format!("before=\"{ann}\" now=\"{bob}\"")]);
 }

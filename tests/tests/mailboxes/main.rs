@@ -1,6 +1,7 @@
 //! Access to mailboxes on a real server: logins, IMAP, POP3, real clients, imports, and very large requests.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod archives;
 mod channel_binding;
 mod clients;
 mod corpus;

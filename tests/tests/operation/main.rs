@@ -5,5 +5,6 @@ mod alerts;
 mod break_ins;
 mod demo;
 mod growth;
+mod manual_examples;
 mod old_releases;
 mod operating;

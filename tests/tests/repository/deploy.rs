@@ -12,7 +12,7 @@ const PREFIX: &str = "securanet_";
 
 /// The metric names in a text.
 fn metrics(text: &str) -> BTreeSet<String> {
-    let is_part = |character: char| character.is_ascii_lowercase() || character == '_';
+    let is_part = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit() || character == '_';
     let word = |(at, _)| -> String { text[at..].chars().take_while(|character| is_part(*character)).collect() };
     // A histogram is exported as its buckets.
     let word = |at| word(at).trim_end_matches("_bucket").to_owned();
@@ -26,7 +26,8 @@ fn read(path: &str) -> anyhow::Result<String> {
 #[test]
 fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
     let sources = Sources::read()?;
-    let outbound = &of_packages(&sources, &["gateway/delivery"]);
+    let outbound = &of_packages(&sources, &["gateway/delivery", "node"]);
+    let gateways = &of_packages(&sources, &["gateway/core", "gateway/smtp", "gateway/imap", "gateway/pop3", "node"]);
     let cluster = &of_packages(&sources, &["raft", "node"]);
     let nodes = &of_packages(&sources, &["raft", "gateway/core", "gateway/ldap", "gateway/inspection"]);
     for (file, recorded) in [
@@ -35,6 +36,8 @@ fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
         ("prometheus/cluster.rules.yaml", cluster),
         ("grafana/cluster.json", cluster),
         ("prometheus/nodes.rules.yaml", nodes),
+        ("prometheus/gateways.rules.yaml", gateways),
+        ("grafana/gateways.json", gateways),
     ] {
         let used = metrics(&read(&format!("deploy/{file}"))?);
         ensure!(used.len() >= 4, "{file} uses only {used:?}");
@@ -46,7 +49,7 @@ fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
 
 #[test]
 fn dashboard_panels_do_not_overlap() -> anyhow::Result<()> {
-    for subject in ["outbound", "cluster"] {
+    for subject in ["outbound", "cluster", "gateways"] {
         let dashboard: serde_json::Value = serde_json::from_str(&read(&format!("deploy/grafana/{subject}.json"))?)?;
         let panels = dashboard["panels"].as_array().context("panels")?;
         let places: BTreeSet<_> = panels.iter().map(|panel| panel["gridPos"].to_string()).collect();

@@ -70,6 +70,9 @@ fn check_contents(directory: &Path) -> anyhow::Result<()> {
     };
     let programs = find(&["-type", "f", "-perm", "/111", "!", "-name", "*.so*", "-printf", "%P\n"])?;
     ensure!(programs == "usr/bin/securanet\n", "other programs: {programs}");
+    let for_any_user = find(&["-type", "d", "-gid", "0", "-perm", "0770", "-printf", "%P\n"])?;
+    let for_any_user: BTreeSet<_> = for_any_user.lines().collect();
+    ensure!(for_any_user == ["etc/securanet", "var/lib/securanet"].into(), "OpenShift's group 0 has {for_any_user:?}");
     let sizes = find(&["-type", "f", "-printf", "%s\n"])?;
     let size_bytes: u64 = sizes.lines().filter_map(|size| size.parse::<u64>().ok()).sum();
     ensure!(size_bytes < SIZE_BYTES_MAX, "{size_bytes} bytes");

@@ -6,5 +6,5 @@ mod image;
 mod kubernetes;
 mod old_releases;
 mod package;
-mod pods;
+mod shared_node_file;
 mod upgrade;

@@ -16,6 +16,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use securanet_tests::{
+    contacts::between,
     dialogue::Dialogue,
     real_ports::{self, obstacle, program, run_again, wait},
     restart,
@@ -234,6 +235,12 @@ fn shipped_files_are_there(machine: &Machine) -> anyhow::Result<()> {
     machine.run(&["bash", "-n", "/usr/share/bash-completion/completions/securanet"], "")?;
     machine.run(&["gzip", "--test", "/usr/share/man/man1/securanet.1.gz", "/usr/share/man/man1/sendmail.1.gz"], "")?;
     machine.run(&["test", "-x", "/usr/lib/sendmail"], "")?;
+    let contents = machine.run(&["cat", "/usr/share/doc/securanet/manual/README.md"], "")?;
+    let pages = between(&contents, "](", ")");
+    ensure!(pages.len() > 30, "{contents}");
+    for page in pages {
+        machine.run(&["test", "-s", &format!("/usr/share/doc/securanet/manual/{page}")], "")?;
+    }
     machine.run(&["su", "-s", "/bin/sh", "securanet", "-c", "securanet status"], "")?;
     let changed = run(machine.command(&["dpkg", "--verify", "securanet"]), "")?;
     ensure!(changed.stdout.is_empty(), "{}", String::from_utf8_lossy(&changed.stdout));

@@ -13,5 +13,7 @@ metadata:
   name: gateways
 spec:
   maxUnavailable: 1
+  # Without a majority of the stores no gateway is ready; that must not block a drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app.kubernetes.io/name: securanet, app.kubernetes.io/component: gateway}

@@ -18,6 +18,7 @@ spec:
   type: LoadBalancer
   # Preserves client addresses, on which relay grants and limits depend.
   externalTrafficPolicy: Local
+  ipFamilyPolicy: PreferDualStack
   selector: {app.kubernetes.io/name: securanet, app.kubernetes.io/component: gateway}
   ports:
     - {name: smtp, port: 25, targetPort: smtp}
@@ -26,3 +27,6 @@ spec:
     - {name: imap, port: 143, targetPort: imap}
     - {name: imaps, port: 993, targetPort: imaps}
     - {name: pop3s, port: 995, targetPort: pop3s}
+    - {name: https, port: 443, targetPort: https}
+    - {name: ldap, port: 389, targetPort: ldap}
+    - {name: ldaps, port: 636, targetPort: ldaps}

@@ -11,6 +11,9 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: securanet, app.kubernetes.io/component: gateway}
+      annotations:
+        # A gateway joins anew at each start, so its emptyDir is no reason to keep a machine.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: data
     spec:
       affinity:
         podAntiAffinity:
@@ -29,7 +32,10 @@ spec:
             - {name: imap, containerPort: 1143}
             - {name: imaps, containerPort: 1993}
             - {name: pop3s, containerPort: 1995}
-          # The limit is for 10,000 connections of 100 KiB, password checks of 19 MiB on 32 cores, and outbound mail.
+            - {name: https, containerPort: 1443}
+            - {name: ldap, containerPort: 1389}
+            - {name: ldaps, containerPort: 1636}
+          # The limit is for 11,000 connections of 100 KiB, password checks of 19 MiB on 32 cores, and outbound mail.
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 2048Mi}

@@ -3,7 +3,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [certificate.yaml]
 patches:
-  - target: {kind: Deployment}
+  - target: {kind: Deployment, labelSelector: securanet/site}
     patch: |
       apiVersion: apps/v1
       kind: Deployment

@@ -9,6 +9,8 @@ spec:
   jobLabel: app.kubernetes.io/name
   podMetricsEndpoints:
     - port: probes
+      # The alerts need a sample at least every minute.
+      interval: 30s
       relabelings:
         # The default, the pod's address, changes with each restart.
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}

@@ -1,4 +1,4 @@
-# Limits incoming connections. With three Kubernetes clusters, add the other sites' networks in policy.yaml.
+# Limits incoming connections.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [policy.yaml]

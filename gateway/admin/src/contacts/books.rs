@@ -1,22 +1,27 @@
 //! The personal address books of an account, for export and import.
 
+use std::sync::Arc;
+
 use axum::{Json, extract::State};
 use securanet_gateway::{
-    contacts::{BookError, BookOwner, card_name, vcard::VCard},
+    contacts::{BookCopy, BookError, BookOwner, Entry, Field, card_name, files::identity, tag_of, vcard::VCard},
     model::{
         Freshness,
-        contacts::{BookCommand, CARD_BYTES_MAX, Condition},
+        contacts::{BookCommand, BookRefusal, BookReply, CARD_BYTES_MAX, Condition},
     },
 };
 use serde::{Deserialize, Serialize};
+use tokio::task::consume_budget;
 use utoipa::{IntoParams, ToSchema};
 
-use super::Stored;
+use super::{ImportedCard, Offered, Stored};
 use crate::{
     Api, ApiError, Problem, accounts,
     input::{self, PathParams, QueryParams},
 };
 
+/// The beginning of the names of imported cards, and of the UIDs of those made from rows.
+const IMPORTED: &str = "import-";
 /// A page ends with the card that reaches this size.
 const PAGE_BYTES: u64 = 2 * 1024 * 1024;
 
@@ -59,7 +64,11 @@ pub(crate) struct NewCards {
     /// A new description.
     description: Option<String>,
     /// One vCard of version 3 or 4 each.
+    #[serde(default)]
     cards: Vec<String>,
+    /// Cards of a file. One is refused if the card of another person has its UID.
+    #[serde(default)]
+    imported: Vec<ImportedCard>,
 }
 
 /// Lists the address books of an account.
@@ -122,31 +131,87 @@ pub(crate) async fn list_cards(
 pub(crate) async fn add_cards(
     State(api): State<Api>,
     PathParams((address, book)): PathParams<(String, String)>,
-    input::Json(NewCards { title, description, cards }): input::Json<NewCards>,
+    input::Json(NewCards { title, description, cards, imported }): input::Json<NewCards>,
 ) -> Result<Json<Stored>, ApiError> {
     let owner = BookOwner::of(&accounts::find(&api, &address).await?);
     api.books.change(owner, &book, BookCommand::Put { is_new: false, title, description }).await?;
     let mut stored = Stored::default();
-    let mut names = Vec::new();
+    let mut parsed = Vec::new();
+    for offered in Offered::all(&cards, &imported) {
+        match parse(offered) {
+            Ok(card) => parsed.push((offered, card)),
+            Err(reason) => stored.refused.push(offered.refusal(reason)),
+        }
+        consume_budget().await;
+    }
+    let mut sent = Vec::new();
     let mut commands = Vec::new();
-    for text in &cards {
-        let card = match VCard::parse(text) {
-            Ok(card) if card.version().is_some() && text.len() <= CARD_BYTES_MAX => card,
-            parsed => {
-                let reason = parsed.map_or_else(
-                    |error| error.to_string(),
-                    |card| format!("{}: not vCard 3 or 4, or larger than 1 MiB", card.uid().unwrap_or("a card")),
-                );
-                stored.refused.push(reason);
-                continue;
-            }
-        };
-        let name = card_name("import-", card.uid().unwrap_or(text));
-        let new = api.books.prepare(owner, card.uid().unwrap_or(&name), text).await.map_err(BookError::Store)?;
-        names.push(new.uid.clone());
-        commands.push(BookCommand::PutCard(name, new, Condition::Absent));
+    let copy = api.books.open(owner, &book, Freshness::Now).await?;
+    let present: Vec<_> = parsed.iter().map(|(offered, card)| find(&copy, *offered, card)).collect();
+    drop(copy);
+    for ((offered, card), present) in parsed.iter().zip(present) {
+        if let Some(entry) = present {
+            count_present(&mut stored, *offered, card, &entry);
+        } else {
+            let name = name_of(*offered, card);
+            let new = api.books.prepare(owner, card.uid().unwrap_or(&name), offered.text()).await;
+            commands.push(BookCommand::PutCard(name, new.map_err(BookError::Store)?, Condition::Absent));
+            sent.push((*offered, card));
+        }
+        consume_budget().await;
     }
     let replies = api.books.change_all(owner, &book, commands).await?;
-    names.iter().zip(replies).for_each(|(name, reply)| stored.count(name, reply));
+    let copy = api.books.open(owner, &book, Freshness::Now).await?;
+    for ((offered, card), reply) in sent.into_iter().zip(replies) {
+        let holder = match &reply {
+            BookReply::Refused(BookRefusal::UidConflict(name)) => copy.get(name),
+            BookReply::Refused(BookRefusal::ConditionFailed) => copy.get(&name_of(offered, card)),
+            BookReply::Created | BookReply::Changed | BookReply::Unchanged | BookReply::Refused(_) => None,
+        };
+        match holder {
+            Some(entry) => count_present(&mut stored, offered, card, entry),
+            None => stored.count(&offered.place(card.uid().unwrap_or("a card")), reply),
+        }
+    }
     Ok(Json(stored))
+}
+
+fn parse(offered: Offered<'_>) -> Result<VCard, String> {
+    let card = VCard::parse(offered.text()).map_err(|error| error.to_string())?;
+    if card.version().is_none() || offered.text().len() > CARD_BYTES_MAX {
+        return Err(format!("{}: not vCard 3 or 4, or larger than 1 MiB", card.uid().unwrap_or("a card")));
+    }
+    Ok(card)
+}
+
+fn name_of(offered: Offered<'_>, card: &VCard) -> String {
+    card_name(IMPORTED, card.uid().unwrap_or(offered.text()))
+}
+
+/// The card that an earlier import has stored, also one by an earlier release.
+fn find(copy: &BookCopy, offered: Offered<'_>, card: &VCard) -> Option<Arc<Entry>> {
+    let former = || {
+        let is_first_row = matches!(offered, Offered::Imported(imported) if imported.namesakes == 0)
+            && card.uid().is_some_and(|uid| uid.starts_with(IMPORTED));
+        let contact = is_first_row.then(|| card.contact())?;
+        let mut entries =
+            identity::former_uids(&contact).into_iter().filter_map(|uid| copy.get(&card_name(IMPORTED, &uid)));
+        entries.find(|entry| identity::person(&entry.contact()) == identity::person(&contact))
+    };
+    copy.get(&name_of(offered, card)).or_else(former).cloned()
+}
+
+/// Counts a card whose UID the book has. The book keeps its own, which the user may have changed.
+fn count_present(stored: &mut Stored, offered: Offered<'_>, card: &VCard, entry: &Entry) {
+    if entry.card.tag != tag_of(offered.text(), None) {
+        let holder = entry.contact();
+        let place = offered.place(&entry.card.uid);
+        let name = holder.get(Field::Name);
+        if matches!(offered, Offered::Imported(_)) && !identity::have_anything_in_common(&holder, &card.contact()) {
+            stored.refused.push(format!("{place}: the card of {name:?} has its UID; remove the line UID to import it"));
+            return;
+        }
+        stored.notes.push(format!("{place}: the book has {name:?} with other values, and keeps these"));
+    }
+    stored.present += 1;
 }

@@ -2,29 +2,34 @@
 
 pub(crate) mod books;
 pub(crate) mod details;
+mod external;
+mod imported;
+
+use std::collections::HashSet;
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
-    contacts::{
-        BookError, BookOwner, CompanyCard, Entry, Field, Needle, card_name, fold,
-        vcard::{VCard, Version},
-    },
+    contacts::{BookError, BookOwner, Entry, Field, Needle, fold},
     model::{
         DomainName, Freshness,
-        contacts::{BookCommand, BookRefusal, BookReply, COMPANY_BOOK, COMPANY_CARD_BYTES_MAX, Condition},
+        contacts::{BookCommand, BookRefusal, COMPANY_BOOK, Condition},
         directory::DirectoryRefusal,
         queries,
     },
 };
 use serde::{Deserialize, Serialize};
+use tokio::task::consume_budget;
 use utoipa::{IntoParams, ToSchema};
 
+use self::{
+    external::{EXTERNAL, External, Placed},
+    imported::{ImportedCard, Offered, Stored},
+};
 use crate::{
     Api, ApiError, Problem,
     input::{self, PathParams, QueryParams},
 };
 
-const EXTERNAL: &str = "external-";
 const PAGE_CARDS: usize = 1000;
 
 impl From<BookError> for ApiError {
@@ -106,56 +111,17 @@ pub(crate) async fn list(
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewContacts {
-    /// One vCard each.
+    /// One vCard each. It replaces the contact with its first address.
+    #[serde(default)]
     cards: Vec<String>,
+    /// Cards of a file. Each replaces only the contact with its name and its first address.
+    #[serde(default)]
+    imported: Vec<ImportedCard>,
     /// The local domain that they belong to; without one, all accounts see them.
     domain: Option<String>,
 }
 
-/// The result of storing cards.
-#[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct Stored {
-    /// New cards.
-    added: u64,
-    /// Cards that replaced others.
-    changed: u64,
-    /// Cards that were there already.
-    present: u64,
-    /// The other cards, each with the reason.
-    refused: Vec<String>,
-}
-
-impl Stored {
-    fn count(&mut self, name: &str, reply: BookReply) {
-        match reply {
-            BookReply::Created => self.added += 1,
-            BookReply::Changed => self.changed += 1,
-            BookReply::Unchanged | BookReply::Refused(BookRefusal::ConditionFailed | BookRefusal::UidConflict(_)) => {
-                self.present += 1
-            }
-            BookReply::Refused(refusal) => self.refused.push(format!("{name}: {refusal}")),
-        }
-    }
-}
-
-/// An external contact is identified by its first address, or else by its name.
-fn external(mut card: VCard, domain: Option<&DomainName>) -> Result<(String, CompanyCard), String> {
-    let contact = card.contact();
-    let identity =
-        [Field::Email, Field::Name].map(|field| contact.get(field)).into_iter().find(|text| !text.is_empty());
-    let identity = identity.ok_or("a card has no name and no address")?;
-    let name = card_name(EXTERNAL, &format!("{} {}", domain.map_or("", DomainName::as_str), identity.to_lowercase()));
-    let uid = name.trim_end_matches(".vcf").to_owned();
-    card.set_uid(&uid);
-    let mut text = card.clone().into_text(Version::Three);
-    if text.len() > COMPANY_CARD_BYTES_MAX {
-        card.retain(|property| !["PHOTO", "LOGO", "SOUND"].iter().any(|name| property.is_named(name)));
-        text = card.into_text(Version::Three);
-    }
-    Ok((identity.to_owned(), CompanyCard { uid, text, domain: domain.cloned() }))
-}
-
-/// Adds external contacts; one with the same first address is replaced. A card above 32 KiB loses its photo.
+/// Adds external contacts. A card above 32 KiB loses its photo.
 #[utoipa::path(post, path = "/v1/contacts", request_body = NewContacts,
     responses((status = 200, body = Stored), (status = 422, body = Problem)))]
 pub(crate) async fn add(
@@ -169,26 +135,39 @@ pub(crate) async fn add(
         return Err(DirectoryRefusal::ForeignDomain(name.clone()).into());
     }
     let mut stored = Stored::default();
-    let mut names = Vec::new();
-    let mut commands = Vec::new();
-    for text in &new.cards {
-        match VCard::parse(text).map_err(|error| error.to_string()).and_then(|card| external(card, domain.as_ref())) {
-            Ok((name, card)) => {
-                names.push(name);
-                commands.push(card.put());
-            }
-            Err(reason) => stored.refused.push(reason),
+    let mut contacts = Vec::new();
+    for offered in Offered::all(&new.cards, &new.imported) {
+        match External::parse(offered, domain.as_ref()) {
+            Ok(contact) => contacts.push(contact),
+            Err(refusal) => stored.refused.push(refusal),
         }
-        tokio::task::consume_budget().await;
+        consume_budget().await;
+    }
+    let book = api.books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
+    let mut taken = HashSet::new();
+    let mut slots = Vec::new();
+    for contact in &contacts {
+        slots.push(contact.slot(&book, &mut taken));
+        consume_budget().await;
+    }
+    drop(book);
+    let mut places = Vec::new();
+    let mut commands = Vec::new();
+    for (contact, slot) in contacts.into_iter().zip(slots) {
+        let Placed { place, command, notes } = contact.into_command(slot);
+        stored.notes.extend(notes);
+        places.push(place);
+        commands.push(command);
+        consume_budget().await;
     }
     let replies = api.books.change_all(BookOwner::Company, COMPANY_BOOK, commands).await?;
-    names.iter().zip(replies).for_each(|(name, reply)| stored.count(name, reply));
+    places.iter().zip(replies).for_each(|(place, reply)| stored.count(place, reply));
     Ok(Json(stored))
 }
 
-/// Removes the external contacts with this id or first address.
+/// Removes the external contacts with this id or first address. People who share an address are removed by id.
 #[utoipa::path(delete, path = "/v1/contacts/{contact}", params(("contact" = String, Path)),
-    responses((status = 204), (status = 404, body = Problem)))]
+    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub(crate) async fn remove(
     State(api): State<Api>,
     PathParams(contact): PathParams<String>,
@@ -199,9 +178,14 @@ pub(crate) async fn remove(
         entry.name.starts_with(EXTERNAL)
             && (entry.card.uid == folded || index.values(Field::Email).next() == Some(&folded))
     });
-    let commands: Vec<_> =
-        named.map(|(_, entry)| BookCommand::DeleteCard(entry.name.clone(), Condition::None)).collect();
+    let named: Vec<_> = named.map(|(_, entry)| entry.clone()).collect();
     drop(copy);
+    if named.iter().map(|entry| &entry.card.domain).collect::<HashSet<_>>().len() < named.len() {
+        return Err(ApiError::conflict(format!("{} contacts have the address {contact}", named.len()))
+            .remedy(format!("remove one by its id, which `securanet contact list {contact}` shows")));
+    }
+    let commands: Vec<_> =
+        named.iter().map(|entry| BookCommand::DeleteCard(entry.name.clone(), Condition::None)).collect();
     if commands.is_empty() {
         return Err(ApiError::not_found(format!("external contact {contact}")).remedy(
             "hide an account with `securanet contact set ADDRESS --hidden true`, and an entry of a source there",

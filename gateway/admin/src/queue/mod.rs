@@ -26,7 +26,7 @@ const ROWS_MAX: u32 = 200;
 const PAGE_LINES: usize = 10_000;
 /// Largest assumed difference between the clocks of gateway and store when the age of an item is compared with a log
 /// id.
-const CLOCK_SKEW_MILLIS: u64 = 600_000;
+pub(crate) const CLOCK_SKEW_MILLIS: u64 = 600_000;
 /// Recipients per command.
 const OPERATE_MAX: usize = 1000;
 
@@ -303,7 +303,7 @@ pub(crate) async fn operate(
 }
 
 /// Creation time of a log id, in milliseconds since 1970; `None` if the text is not a log id (UUID version 7).
-fn log_id_created(text: &str) -> Option<u64> {
+pub(crate) fn log_id_created(text: &str) -> Option<u64> {
     let dashes = [8, 13, 18, 23];
     let is_uuid = text.len() == 36
         && text.bytes().enumerate().all(|(at, byte)| match byte {
@@ -354,7 +354,8 @@ pub(crate) async fn trace(
     }
     if views.is_empty() {
         return Err(ApiError::not_found(format!("message {message_id} in the outbound queue")).remedy(
-            "use the Message-ID as written, or the id in the logs; finished items are stored only for a while",
+            "mail for local mailboxes is found with `securanet trace ID --to ADDRESS`; for other mail use the Message-ID \
+             as written, or the id in the logs; finished items are stored only for a while",
         ));
     }
     views.sort_by_key(|view| std::cmp::Reverse(view.queued_unix_millis));

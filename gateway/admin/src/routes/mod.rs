@@ -14,8 +14,8 @@ use axum::{Router, middleware, routing::get};
 use self::operation::{Class, Operation, operation};
 use crate::{
     Api, accounts, aliases, bans, compromise, contacts, deliveries, description, dkim, domains, enrolment, error,
-    explain, forwardings, grants, guard, held, lists, mailboxes, messages, node, nodes, passwords, policies, probes,
-    quarantine, queue, relays, scrub, sources, tls_reports,
+    explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes, passwords, policies,
+    postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
 };
 
 /// All operations. `Allow` lists the methods of a path in the order of their rows.
@@ -25,6 +25,8 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(domains::show, Timed),
     operation!(domains::update, Timed),
     operation!(domains::remove, Timed),
+    operation!(postmasters::list, Timed),
+    operation!(gateways::list, Timed),
     operation!(dkim::list, Timed),
     operation!(dkim::add, Timed),
     operation!(dkim::update, Timed),
@@ -49,6 +51,8 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(lists::show, Timed),
     operation!(lists::put, Timed),
     operation!(lists::remove, Timed),
+    operation!(lists::add_member, Timed),
+    operation!(lists::remove_member, Timed),
     operation!(grants::list, Timed),
     operation!(grants::add, Timed),
     operation!(grants::remove, Timed),

@@ -124,3 +124,18 @@ async fn message_after_a_truncated_reply_is_found() {
     let uids = answer["found"].as_array().unwrap().iter().map(|row| row["uid"].as_u64().unwrap());
     assert_eq!(uids.collect::<Vec<_>>(), [3, 1]);
 }
+
+#[tokio::test]
+async fn log_id_is_found_in_received_fields_of_messages_that_are_not_older() {
+    // Created at 1,000 ms, as the messages.
+    const ID: &str = "00000000-03e8-7000-8000-00000000000a";
+    const LATER: &str = "00000100-03e8-7000-8000-00000000000a";
+    let uids = async |text: String, id: &str| {
+        let (_, answer) = api(store(3).containing(text.as_bytes())).get(&format!("{PATH}{id}")).await;
+        answer["found"].as_array().map(|rows| rows.iter().map(|row| row["uid"].as_u64().unwrap()).collect::<Vec<_>>())
+    };
+    let received = |id: &str| format!("Received: from a\r\n\tby b\r\n\tid {id};\r\n\tTue\r\n");
+    assert_eq!(uids(received(ID) + "\r\ntext", &ID.to_uppercase()).await, Some(vec![3, 2, 1]));
+    assert_eq!(uids(format!("Subject: id {ID}\r\n\r\n{}", received(ID)), ID).await, None, "a bounce quotes it");
+    assert_eq!(uids(received(LATER) + "\r\ntext", LATER).await, None, "older messages are not read");
+}

@@ -14,7 +14,7 @@ use securanet_model::{
 };
 use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
 
-use super::{BookCopy, Position};
+use super::{BookCopy, Position, own_card::SETTINGS_BOOK};
 use crate::{
     metric,
     store::client::{AccountLocation, StoreClient, unexpected},
@@ -128,13 +128,18 @@ impl AddressBooks {
     /// # Errors
     /// [`BookError`].
     pub async fn list(&self, owner: BookOwner, as_of: Freshness) -> Result<Vec<Book>, BookError> {
-        self.check_level(owner)?;
-        let (group, of) = owner.place();
-        let mut books = self.store.read_group(group, queries::books(of), as_of).await??;
+        let mut books = self.stored_books(owner, as_of).await?;
+        books.retain(|book| book.name != SETTINGS_BOOK);
         if owner.always_has(DEFAULT_BOOK) && books.iter().all(|book| book.name != DEFAULT_BOOK) {
             books.insert(0, Book { name: DEFAULT_BOOK.to_owned(), ..Book::default() });
         }
         Ok(books)
+    }
+
+    pub(super) async fn stored_books(&self, owner: BookOwner, as_of: Freshness) -> Result<Vec<Book>, BookError> {
+        self.check_level(owner)?;
+        let (group, of) = owner.place();
+        Ok(self.store.read_group(group, queries::books(of), as_of).await??)
     }
 
     /// The copy of a book, brought up to date. Hold it only briefly: updates wait for it.

@@ -1,9 +1,13 @@
 //! The fields of a contact that vCard, LDAP and the files of mail programs share.
 
+use securanet_model::Address;
+
 /// Size of a value; the rest is dropped.
 const VALUE_BYTES_MAX: usize = 2048;
 /// Values of a contact; the rest is dropped.
 const VALUES_MAX: usize = 200;
+/// Size of the aliases in a card. With a photo, the card must stay below the limit of the company address list.
+const ALIASES_BYTES_MAX: usize = 3000;
 
 macro_rules! fields {
     ($($field:ident: $title:literal, [$($attribute:literal),*];)*) => {
@@ -54,6 +58,7 @@ fields! {
     Other: "Other Names", [];
     LegacyName: "X500 Name", [];
     Hidden: "Hidden", [];
+    Alias: "Aliases", [];
 }
 
 impl Field {
@@ -61,6 +66,12 @@ impl Field {
     #[must_use]
     pub fn of_attribute(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|field| field.attributes().iter().any(|known| known.eq_ignore_ascii_case(name)))
+    }
+
+    /// Whether its values are telephone numbers.
+    #[must_use]
+    pub const fn is_telephone_number(self) -> bool {
+        matches!(self, Self::Phone | Self::Mobile | Self::HomePhone | Self::Fax)
     }
 }
 
@@ -96,6 +107,16 @@ impl Contact {
         let value = value.trim();
         if !value.is_empty() && self.values.len() < VALUES_MAX && self.all(field).all(|known| known != value) {
             self.values.push((field, value.to_owned()));
+        }
+    }
+
+    /// Adds the other addresses of a mailbox, by which searches find it. Call it last: they take the remaining room.
+    pub fn add_aliases<'a>(&mut self, aliases: impl IntoIterator<Item = &'a Address>) {
+        let mut room_bytes = ALIASES_BYTES_MAX;
+        for alias in aliases.into_iter().map(Address::to_string) {
+            let Some(left) = room_bytes.checked_sub(alias.len()) else { return };
+            room_bytes = left;
+            self.add(Field::Alias, &alias);
         }
     }
 

@@ -10,6 +10,36 @@ use super::{Contact, Field, Kind};
 const FIELD: char = '\u{1e}';
 /// Begins each value.
 const VALUE: char = '\u{1f}';
+/// Lower-case letters with a stroke or a hook, and ligatures, which Unicode does not decompose; and what people type.
+const UNDECOMPOSED: [(&str, &str); 25] = [
+    ("ⱥ", "a"),
+    ("æ", "ae"),
+    ("ƀɓ", "b"),
+    ("ƈȼ", "c"),
+    ("đðɗɖ", "d"),
+    ("ɇɛəǝ", "e"),
+    ("ƒ", "f"),
+    ("ǥɠ", "g"),
+    ("ħ", "h"),
+    ("ɨ", "i"),
+    ("ɉ", "j"),
+    ("ƙ", "k"),
+    ("łƚ", "l"),
+    ("ŋɲ", "n"),
+    ("øɔɵ", "o"),
+    ("œ", "oe"),
+    ("ƥ", "p"),
+    ("ɍ", "r"),
+    ("ß", "ss"),
+    ("ŧƭʈ", "t"),
+    ("þ", "th"),
+    ("ʉ", "u"),
+    ("ʋ", "v"),
+    ("ƴɏ", "y"),
+    ("ƶȥ", "z"),
+];
+/// The hyphens of RFC 4518 2.6.3 after folding, dashes, and what people write around an area code.
+const DIGIT_GROUPING: &str = "-\u{58a}\u{2010}\u{2012}\u{2013}\u{2212}()./";
 
 /// A text in lower case, without accents, and with spaces for control characters.
 #[must_use]
@@ -23,7 +53,28 @@ pub fn fold(text: &str) -> String {
     // Upper case first, so that ß equals ss and both forms of sigma are equal.
     let letters =
         decomposed.filter(|c| categories.get(*c) != GeneralCategory::NonspacingMark).flat_map(char::to_uppercase);
-    letters.flat_map(char::to_lowercase).map(plain).collect()
+    let mut folded = String::with_capacity(text.len());
+    for letter in letters.flat_map(char::to_lowercase).map(plain) {
+        match UNDECOMPOSED.iter().find(|(letters, _)| !letter.is_ascii() && letters.contains(letter)) {
+            Some((_, base)) => folded.push_str(base),
+            None => folded.push(letter),
+        }
+    }
+    folded
+}
+
+/// A text, or a part of one, as a field's matching rule compares it (RFC 4518 2.6): folded, with one space for several.
+/// A telephone number has no spaces, hyphens or other characters that only group its digits.
+#[must_use]
+pub fn comparable(field: Field, text: &str) -> String {
+    let mut text = fold(text);
+    if field.is_telephone_number() {
+        text.retain(|c| !c.is_whitespace() && !DIGIT_GROUPING.contains(c));
+    } else {
+        let mut follows_space = false;
+        text.retain(|c| !(std::mem::replace(&mut follows_space, c == ' ') && c == ' '));
+    }
+    text
 }
 
 const fn mark(field: Field) -> u8 {
@@ -67,12 +118,12 @@ impl Index {
         let mut text = String::new();
         for (field, value) in contact.values() {
             text.extend([FIELD, mark(field).into(), VALUE]);
-            text.push_str(&fold(value));
+            text.push_str(&comparable(field, value));
         }
         Self { kind: contact.kind, grams: Grams::of(text.as_bytes()), text: text.into() }
     }
 
-    /// The folded values of a field.
+    /// The values of a field, in the form of [`comparable`].
     pub fn values(&self, field: Field) -> impl Iterator<Item = &str> {
         self.text.split(FIELD).filter_map(move |item| item.strip_prefix(char::from(mark(field)))?.strip_prefix(VALUE))
     }

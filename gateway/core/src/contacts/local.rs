@@ -2,7 +2,7 @@
 //!
 //! The store that leads the directory group does it after each change of the directory, so nothing crosses the WAN
 //! but the changed cards. It reads the accounts and lists that the directory's table of changes names; all of them
-//! only if that table cannot say, or after [`COMPARE_ALL_AFTER`].
+//! only if that table cannot say, if an alias is gone, or after [`COMPARE_ALL_AFTER`].
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use std::{
 use securanet_model::{
     Address, Freshness, GroupId, StoreError,
     changes::{CardOwner, Changed, Cursor, OwnedEntry},
-    contacts::{BookCommand, Condition, DETAILS_BOOK, LocalEntry, account_card_name},
+    contacts::{BookCommand, COMPANY_BOOK, Condition, DETAILS_BOOK, LocalEntry, account_card_name},
     level::Level,
     queries,
     request::Topic,
@@ -23,7 +23,8 @@ use securanet_model::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name, source_prefix, vcard::VCard,
+    AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name, comparable, source_prefix,
+    vcard::VCard,
 };
 use crate::store::client::StoreClient;
 
@@ -77,6 +78,7 @@ pub fn contact_of(entry: &LocalEntry) -> Option<Contact> {
 fn card_of(entry: &LocalEntry) -> Option<CompanyCard> {
     let mut contact = contact_of(entry)?;
     contact.remove(Field::LegacyName);
+    contact.add_aliases(&entry.aliases);
     let name = entry.account.map_or_else(|| list_card_name(&entry.address), account_card_name);
     Some(CompanyCard::new(&name, &contact, Some(entry.address.domain().clone())))
 }
@@ -119,9 +121,12 @@ async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<
     loop {
         let Changed { rows, cursor, has_more } =
             books.store.read(queries::changed_entries(progress.map(|known| known.cursor))).await?;
-        let Some((changed, known)) = rows.zip(progress) else {
-            let is_complete = update_all(books).await?;
-            return Ok(is_complete.then(|| Progress { cursor, compared_all: Instant::now() }));
+        let (changed, known) = match rows.zip(progress) {
+            Some((changed, known)) if !has_stale_alias(books, &changed).await? => (changed, known),
+            _ => {
+                let is_complete = update_all(books).await?;
+                return Ok(is_complete.then(|| Progress { cursor, compared_all: Instant::now() }));
+            }
         };
         progress = update_changed(books, changed).await?.then_some(Progress { cursor, ..known });
         if !has_more {
@@ -130,10 +135,29 @@ async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<
     }
 }
 
+/// Whether a card has one of the changed addresses as an alias. The table of changes does not say whose alias it was.
+async fn has_stale_alias(books: &AddressBooks, changed: &[OwnedEntry]) -> Result<bool, BookError> {
+    let address = |(owner, _): &OwnedEntry| match owner {
+        CardOwner::List(address) => Some(comparable(Field::Alias, &address.to_string())),
+        CardOwner::Account(_) => None,
+    };
+    let addresses: HashSet<_> = changed.iter().filter_map(address).collect();
+    if addresses.is_empty() {
+        return Ok(false);
+    }
+    let copy = books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
+    let mut own = copy.candidates(None, "").filter(|(_, entry)| is_own_card(&entry.name));
+    Ok(own.any(|(index, _)| index.values(Field::Alias).any(|alias| addresses.contains(alias))))
+}
+
+fn is_own_card(name: &str) -> bool {
+    name.starts_with("account-") || name.starts_with("list-")
+}
+
 /// Returns whether all cards were stored.
 async fn update_all(books: &AddressBooks) -> Result<bool, BookError> {
     let cards = entries(&books.store).await?.iter().filter_map(card_of).collect();
-    let is_complete = replace(books, |name| name.starts_with("account-") || name.starts_with("list-"), cards).await?;
+    let is_complete = replace(books, is_own_card, cards).await?;
     remove_unused_details(books).await?;
     Ok(is_complete)
 }

@@ -12,6 +12,7 @@ mod copy;
 pub mod files;
 mod index;
 pub mod local;
+mod own_card;
 mod photo;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,8 @@ pub use self::{
     company::{CompanyCard, source_prefix},
     contact::{Contact, Field, Kind},
     copy::{BookCopy, Entry, Position},
-    index::{Index, Needle, fold},
+    index::{Index, Needle, comparable, fold},
+    own_card::SETTINGS_BOOK,
 };
 
 /// Bytes as lower-case hexadecimal digits.

@@ -3,6 +3,8 @@
 //! The longest line of a card is cut out if it is large. It takes the way of a message's body, so it is replicated,
 //! collected and scrubbed like one, and is not transferred again when another line of the card changes.
 
+use std::{cmp::Reverse, collections::HashSet, ops::Range};
+
 use securanet_model::{
     StoreError,
     contacts::{Card, NewCard, Photo},
@@ -14,14 +16,40 @@ use super::{AddressBooks, BookOwner, tag_of, vcard};
 /// The header of the message whose body is the line.
 const HEADER: &[u8] = b"Content-Type: application/octet-stream\r\n\r\n";
 
+/// The lines of photos, logos and sounds, each with its offset and what it is.
+fn media_lines(text: &str) -> impl Iterator<Item = (usize, &str, &'static str)> {
+    vcard::lines(text).filter_map(|(start, line)| {
+        let name = line.split([';', ':']).next()?.rsplit('.').next()?;
+        Some((start, line, ["photo", "logo", "sound"].into_iter().find(|media| media.eq_ignore_ascii_case(name))?))
+    })
+}
+
 /// The line of a photo, logo or sound that is large enough for a blob, with its offset.
 fn large_line(text: &str) -> Option<(usize, &str)> {
-    let is_media = |line: &str| {
-        let name = line.split([';', ':']).next().and_then(|name| name.rsplit('.').next()).unwrap_or_default();
-        ["PHOTO", "LOGO", "SOUND"].iter().any(|media| media.eq_ignore_ascii_case(name))
+    let lines = media_lines(text).map(|(start, line, _)| (start, line));
+    lines.filter(|(_, line)| line.len() as u64 >= BLOB_PART_SIZE_BYTES_MIN).max_by_key(|(_, line)| line.len())
+}
+
+/// Removes photos, logos and sounds from a card, the largest first, until it has this size. Returns a remark on each.
+pub fn drop_media(card: &mut String, size_bytes_max: usize) -> Vec<String> {
+    if card.len() <= size_bytes_max {
+        return Vec::new();
+    }
+    let mut lines: Vec<_> = media_lines(card).map(|(start, line, kind)| (start..start + line.len(), kind)).collect();
+    lines.sort_by_key(|(range, _)| Reverse(range.len()));
+    let mut size_bytes = card.len();
+    lines.retain(|(range, _)| {
+        let is_dropped = size_bytes > size_bytes_max;
+        size_bytes -= range.len();
+        is_dropped
+    });
+    let starts: HashSet<_> = lines.iter().map(|(range, _)| range.start).collect();
+    *card = vcard::lines(card).filter(|(start, _)| !starts.contains(start)).map(|(_, line)| line).collect();
+    let remark = |(range, kind): (Range<usize>, &str)| {
+        let [size, limit] = [range.len(), size_bytes_max].map(|bytes| bytes.div_ceil(1024));
+        format!("the {kind} of {size} KiB is left out: the card may have {limit} KiB")
     };
-    let large = vcard::lines(text).filter(|(_, line)| line.len() as u64 >= BLOB_PART_SIZE_BYTES_MIN && is_media(line));
-    large.max_by_key(|(_, line)| line.len())
+    lines.into_iter().map(remark).collect()
 }
 
 impl AddressBooks {

@@ -34,8 +34,9 @@ use crate::{
 const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refusal is one segment into an empty buffer. A client that does not accept it in this time does not read.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// TCP detects dead peers after about ten minutes, also during a 29-minute IDLE.
-const KEEPALIVE: Duration = Duration::from_secs(300);
+/// Probes keep a silent connection open at load balancers, which drop it after four minutes or more, and detect a dead
+/// peer after about twelve minutes. Longer than the interval of IDLE's responses, so that a phone is not woken twice.
+const KEEPALIVE: Duration = Duration::from_secs(150);
 const KEEPALIVE_PERIOD: Duration = Duration::from_secs(60);
 
 /// State that a listener shares with the setup of its connections.

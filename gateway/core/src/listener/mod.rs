@@ -13,6 +13,7 @@ pub mod handshake;
 pub mod line;
 pub mod progress;
 pub mod proxy;
+pub mod socket;
 pub(crate) mod stream;
 pub mod tls;
 
@@ -25,7 +26,6 @@ use std::{
 
 use futures::FutureExt;
 use ipnet::IpNet;
-use socket2::{Domain, Socket, Type};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -43,8 +43,6 @@ use crate::{
     protection::Protection,
 };
 
-/// Length of the queue of connections that are not accepted yet.
-const BACKLOG: i32 = 1024;
 /// Pause after `accept` failed (usually because of missing file descriptors), since it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -156,7 +154,7 @@ impl Listener {
             remedy: remedy(&source),
             source,
         };
-        let socket = listen(settings.address).map_err(failed)?;
+        let socket = socket::listen(settings.address).map_err(failed)?;
         let address = socket.local_addr().map_err(failed)?;
         let admission = Admission::new(Limits {
             total: settings.connections_max,
@@ -276,16 +274,6 @@ fn note_panic(ended: Result<(), JoinError>) {
     {
         tracing::error!(%error, "session panicked, please report this bug");
     }
-}
-
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    // Connections of the previous process may be in TIME_WAIT.
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
 }
 
 fn remedy(error: &io::Error) -> &'static str {

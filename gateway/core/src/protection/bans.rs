@@ -121,8 +121,9 @@ impl Protection {
         let is_known = network.address().is_loopback() || self.settings.last().is_allowed(network.address());
         (accounts >= BALANCER_ACCOUNTS_MIN && accounts * 10 >= all.len() * 9 && !is_known).then(|| {
             format!(
-                "{accounts} accounts log in from {network}, which cannot be banned: if it is a load balancer, use the PROXY \
-                 protocol; if it is an office, add it to the policy protection.allowed_networks"
+                "{accounts} accounts log in from {network}, which cannot be banned: if it is a load balancer, SPF and \
+                 DMARC do not work either: use the PROXY protocol; if it is an office, add it to the policy \
+                 protection.allowed_networks"
             )
         })
     }

@@ -6,6 +6,7 @@
 
 mod bans;
 mod counters;
+mod hidden_clients;
 mod logins;
 pub mod measures;
 mod queries;
@@ -39,6 +40,7 @@ pub use self::settings::{Scopes, Settings};
 use self::{
     bans::Bans,
     counters::{Counters, Room},
+    hidden_clients::Arrivals,
     records::Recorder,
     settings::SettingsCache,
 };
@@ -63,6 +65,7 @@ struct State {
     /// and after each exchange: so the logins and messages of other accounts do not wake these clients.
     waiting: BTreeMap<Counter, Arc<Notify>>,
     bans: Bans,
+    arrivals: Arrivals,
     /// App passwords whose use is not reported yet.
     used: BTreeSet<(AccountId, AppPasswordId)>,
     /// Accounts to examine for signs, with the time of their last activity.

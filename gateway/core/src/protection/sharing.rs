@@ -44,6 +44,7 @@ impl Protection {
             if self.settings.not_older_than(Duration::MAX).await.gateways() > 1 && position.has_read {
                 self.state.lock().counters.mark(Counter::Gateway(self.hostname.clone()), clock::now());
             }
+            self.count_hiding_address();
             let had_bans = !self.state.lock().bans.is_empty();
             self.exchange(&mut position).await;
             if round == 0 || had_bans == self.state.lock().bans.is_empty() {

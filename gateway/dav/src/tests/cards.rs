@@ -107,19 +107,33 @@ async fn card_above_the_quota_is_refused() {
     assert!(refusal.status == 507 && refusal.body.contains("<d:quota-not-exceeded/>"), "{refusal:?}");
 }
 
-/// RFC 6352 5.1.1.
+/// RFC 6352 5.1.1 and 10.4.
 #[tokio::test]
-async fn card_is_converted_only_to_a_requested_version() {
+async fn card_has_the_requested_version_or_else_version_3() {
     let site = Site::new();
-    site.put("a", "A").await;
+    site.put("three", "A").await;
+    assert_eq!(site.send("PUT ~/contacts/four", &card("four", "B").replace("3.0", "4.0")).await.status, 201);
     for (accept, expected) in [
+        ("", "VERSION:3.0"),
         ("*/*", "VERSION:3.0"),
+        ("text/vcard", "VERSION:3.0"),
         ("text/vcard; version=4.0", "VERSION:4.0"),
+        ("text/vcard, TEXT/VCARD;Version=4.0", "VERSION:4.0"),
         ("text/vcard;version=\"4.0\", text/vcard;version=3.0", "VERSION:4.0"),
         ("text/vcard;version=3.0, text/vcard;version=4.0", "VERSION:3.0"),
+        ("text/vcard;version=3.0;q=0.8, text/vcard;version=4.0;q=0.85", "VERSION:4.0"),
+        ("text/vcard;version=4.0;q=0.5, text/vcard", "VERSION:3.0"),
+        ("text/vcard;version=4.0;q=0", "VERSION:3.0"),
+        ("application/vcard+json;version=4.0, text/vcard;q=0.5", "VERSION:3.0"),
         ("text/vcard;version=5.0", "VERSION:3.0"),
     ] {
-        let read = site.send(&format!("GET ~/contacts/a\r\nAccept: {accept}"), "").await;
-        assert!(read.body.contains(expected) && read.field("vary") == "Accept", "{accept}: {read:?}");
+        for name in ["three", "four"] {
+            let read = site.send(&format!("GET ~/contacts/{name}\r\nAccept: {accept}"), "").await;
+            assert!(read.body.contains(expected) && read.field("vary") == "Accept, User-Agent", "{accept}: {read:?}");
+        }
     }
+    let query = document("c:addressbook-query", "<prop><c:address-data/></prop>");
+    assert_eq!(site.send("REPORT ~/contacts/", &query).await.body.matches("VERSION:3.0").count(), 2);
+    let for_thunderbird = site.send("REPORT ~/contacts/\r\nUser-Agent: Gecko/20100101 Thunderbird/140.0", &query).await;
+    assert_eq!(for_thunderbird.body.matches("VERSION:4.0").count(), 2);
 }

@@ -1,6 +1,7 @@
 //! Requests of one account to the service, through the HTTP server and against the test store.
 
 mod cards;
+mod habits;
 mod properties;
 mod reports;
 

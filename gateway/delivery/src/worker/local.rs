@@ -14,7 +14,8 @@ use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
     mail::local_delivery::{
-        Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_role, quota_account,
+        Copies, CopyResult, Deferral, Lookup, Recipient, Request, Source, Undeliverable, is_role, logged_addresses,
+        quota_account,
     },
     model::{
         Address, Command, Freshness, GroupId, Reply, ReversePath, StoreError, TenantId,
@@ -131,6 +132,11 @@ impl Delivery<'_> {
             if !verdict.outcome.is_success() {
                 return Ok(verdict);
             }
+        }
+        // The line of the attempt names only the address.
+        let others = found.accounts.iter().map(|account| &account.address).filter(|&own| own != address);
+        if let Some(accounts) = logged_addresses(others) {
+            tracing::info!(mail = self.job.head.view.trace_id, to = %address, accounts, "queued message delivered");
         }
         // Forwarding comes last, so that it happens once even if a full mailbox causes retries.
         match self.send_on(taken, &found).await? {

@@ -15,11 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::status;
 use crate::{
-    grammar::{
-        command::{MailboxArg, MailboxArgError},
-        list::List,
-        pattern::Pattern,
-    },
+    grammar::{command::MailboxArg, list::List, pattern::Pattern},
     mailbox::Account,
     response::{Code, CommandError, ListRow, Tagged},
     session::Session,
@@ -38,7 +34,7 @@ pub(crate) async fn list(session: &mut Session, account: &Account, list: &List) 
         session.out.untagged("LIST (\\Noselect) \"/\" \"\"");
         return Ok(Tagged::ok("List completed"));
     }
-    let patterns = patterns(list, session.out.enabled.utf8)?;
+    let patterns = patterns(list, session.out.enabled.utf8);
     let names = Names::read(session, account, list.selection.subscribed).await?;
     let wanted = list.clone();
     let (names, rows) =
@@ -62,7 +58,7 @@ pub(crate) async fn lsub(session: &mut Session, account: &Account, list: &List) 
         session.out.untagged("LSUB (\\Noselect) \"/\" \"\"");
         return Ok(Tagged::ok("List completed"));
     }
-    let patterns = patterns(list, session.out.enabled.utf8)?;
+    let patterns = patterns(list, session.out.enabled.utf8);
     let names = Names::read(session, account, true).await?;
     let (_names, rows) = names.find_rows(move |names| subscribed_rows(&patterns, names)).await?;
     for (name, no_select) in rows {
@@ -127,10 +123,12 @@ impl Names {
     }
 }
 
-fn patterns(list: &List, utf8: bool) -> Result<Vec<Pattern>, MailboxArgError> {
-    let reference = MailboxArg::text(&list.reference, utf8)?;
-    let join = |pattern: &Vec<u8>| Ok(Pattern::new(&format!("{reference}{}", MailboxArg::text(pattern, utf8)?)));
-    list.patterns.iter().map(join).collect()
+/// The patterns that can match. No name has an invalid encoding, and RFC 9051 6.3.9 requires that a pattern which is
+/// not accepted is silently ignored.
+fn patterns(list: &List, utf8: bool) -> Vec<Pattern> {
+    let Ok(reference) = MailboxArg::text(&list.reference, utf8) else { return Vec::new() };
+    let texts = list.patterns.iter().filter_map(|pattern| MailboxArg::text(pattern, utf8).ok());
+    texts.map(|pattern| Pattern::new(&format!("{reference}{pattern}"))).collect()
 }
 
 fn fits(patterns: &[Pattern], name: &MailboxName) -> bool {

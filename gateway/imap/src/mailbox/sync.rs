@@ -68,14 +68,24 @@ impl Selected {
             }
         }
         if expunges {
-            // Highest numbers first, so that numbers that follow stay valid.
-            for expunged in self.view.take_expunged().rchunks(EXPUNGED_PER_RESPONSE) {
-                session.out.expunged(expunged);
-                session.write_if_large().await?;
-            }
+            self.report_expunged(session).await?;
         }
         if before != (self.view.modseq(), self.view.exists()) {
             self.view.share_uids(&session.service.lists, &self.authenticated.account);
+        }
+        Ok(())
+    }
+
+    async fn report_expunged(&mut self, session: &mut Session) -> Result<(), ImapError> {
+        let expunged = self.view.take_expunged();
+        // Highest numbers first, so that numbers that follow stay valid.
+        for expunged in expunged.rchunks(EXPUNGED_PER_RESPONSE) {
+            session.out.expunged(expunged);
+            session.write_if_large().await?;
+        }
+        // A client keeps the last RECENT count (RFC 3501 7.3.2), and need not know which messages it counts.
+        if expunged.iter().any(|&(_, uid)| self.view.is_recent(uid)) {
+            session.out.recent(self.view.recent());
         }
         Ok(())
     }

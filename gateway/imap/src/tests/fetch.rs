@@ -154,7 +154,7 @@ async fn rfc_2180_4_1_2_fetch_reports_expunged_messages_and_returns_the_others()
     client.check("FETCH 1:3 UID", &["* 1 FETCH (UID 1)", "* 3 FETCH (UID 3)", "NO [EXPUNGEISSUED]..."]).await;
     client.check("STORE 2 +FLAGS (\\Seen)", &["NO [EXPUNGEISSUED]..."]).await;
     client.check("SEARCH ALL", &["* SEARCH 1 3", "OK..."]).await;
-    client.check("COPY 2 Trash", &["* 2 EXPUNGE", "NO [EXPUNGEISSUED]..."]).await;
+    client.check("COPY 2 Trash", &["* 2 EXPUNGE", "* 2 RECENT", "NO [EXPUNGEISSUED]..."]).await;
     client.check("FETCH 2 UID", &["* 2 FETCH (UID 3)", "OK Fetch completed"]).await;
     client.check("FETCH 3 UID", &["BAD Invalid messageset: the mailbox has only 2 messages"]).await;
 }

@@ -18,6 +18,7 @@ async fn rfc_9051_6_3_13_idle_reports_changes_and_ends_with_done() {
     assert_eq!(client.line().await, "* 1 FETCH (FLAGS (\\Deleted \\Recent))");
     other.ok("EXPUNGE").await;
     assert_eq!(client.line().await, "* 1 EXPUNGE");
+    assert_eq!(client.line().await, "* 0 RECENT");
     client.send("DONE\r\n").await;
     same(&client.answer().await, &["OK Idle completed"], "DONE");
 }
@@ -30,15 +31,19 @@ async fn idle_lasts_twenty_nine_minutes_with_keepalives() {
     assert_eq!(client.line().await, "+ idling");
     let begin = tokio::time::Instant::now();
     let mut signs = 0;
+    let mut heard = begin;
     let last = loop {
-        match client.line().await.as_str() {
+        let line = client.line().await;
+        assert!(heard.elapsed() <= Duration::from_secs(121), "load balancers drop a connection after four minutes");
+        heard = tokio::time::Instant::now();
+        match line.as_str() {
             "* OK Still here" => signs += 1,
             other => break other.to_owned(),
         }
     };
     assert_eq!(last, "* BYE Disconnected for inactivity");
     assert!(begin.elapsed() >= Duration::from_secs(29 * 60), "{:?}", begin.elapsed());
-    assert!(signs >= 6, "{signs}");
+    assert!(signs >= 14, "{signs}");
 }
 
 #[tokio::test]

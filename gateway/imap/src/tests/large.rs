@@ -16,7 +16,7 @@ async fn move_in_steps_returns_one_copyuid_and_all_expunges() {
     assert_eq!(server.store.commits() - before, 3);
     assert_eq!(lines[0], "* OK [COPYUID 1001 1:4500 1:4500] Moved UIDs");
     assert_eq!(lines[1], "* 4500 EXPUNGE");
-    assert_eq!((lines.len(), lines[4501].as_str()), (4502, "OK Move completed"));
+    assert_eq!(lines[4501..], ["* 0 RECENT", "OK Move completed"]);
     client.check("STATUS Archive (MESSAGES)", &["* STATUS Archive (MESSAGES 4500)", "OK..."]).await;
 }
 
@@ -30,7 +30,7 @@ async fn step_that_is_too_large_for_the_store_is_split() {
     assert_eq!(moved[0], "* OK [COPYUID 1001 1:10 1:10] Moved UIDs");
     client.ok("STORE 1:10 +FLAGS.SILENT (\\Deleted)").await;
     let expunged = lines(&mut client, "EXPUNGE").await;
-    assert_eq!((expunged.len(), expunged[10].as_str()), (11, "OK Expunge completed"));
+    assert_eq!(expunged[10..], ["* 0 RECENT", "OK Expunge completed"]);
     server.store.limit_requests(0);
     server.store.fill(1);
     client.ok("NOOP").await;
@@ -57,6 +57,6 @@ async fn expunge_of_a_large_mailbox_without_deleted_messages_commits_nothing() {
     client.check("EXPUNGE", &["OK Expunge completed"]).await;
     assert_eq!(server.store.commits(), before);
     client.ok("STORE 1,10001 +FLAGS.SILENT (\\Deleted)").await;
-    client.check("EXPUNGE", &["* 10001 EXPUNGE", "* 1 EXPUNGE", "OK Expunge completed"]).await;
+    client.check("EXPUNGE", &["* 10001 EXPUNGE", "* 1 EXPUNGE", "* 9999 RECENT", "OK Expunge completed"]).await;
     client.ok("CLOSE").await;
 }

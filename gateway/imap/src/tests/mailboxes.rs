@@ -129,6 +129,19 @@ async fn rfc_3501_5_1_3_names_are_modified_utf_7_until_utf_8_is_enabled() {
 }
 
 #[tokio::test]
+async fn rfc_9051_6_3_9_pattern_with_an_invalid_encoding_matches_nothing() {
+    let server = Server::new();
+    let mut client = server.login().await;
+    client.ok("CREATE R&-D").await;
+    client.ok("SUBSCRIBE R&-D").await;
+    for arguments in [r#""" "R&D""#, r#""" "&*""#, r#""R&" "*""#, r#""" "&AO*""#] {
+        client.check(&format!("LIST {arguments}"), &["OK List completed"]).await;
+        client.check(&format!("LSUB {arguments}"), &["OK Lsub completed"]).await;
+    }
+    client.check(r#"LIST "" ("R&D" "R&-*")"#, &[r#"* LIST (\HasNoChildren) "/" R&-D"#, "OK List completed"]).await;
+}
+
+#[tokio::test]
 async fn rfc_9051_6_3_11_status_has_all_items() {
     let server = Server::new();
     server.store.deliver("Subject: x\r\n\r\nx\r\n");

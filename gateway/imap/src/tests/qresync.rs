@@ -87,10 +87,10 @@ async fn rfc_7162_3_2_10_vanished_replaces_expunge() {
     client.ok("ENABLE QRESYNC").await;
     client.ok("SELECT INBOX").await;
     client.ok("STORE 1:3 +FLAGS.SILENT (\\Deleted)").await;
-    client.check("EXPUNGE", &["* VANISHED 1:3", "OK [HIGHESTMODSEQ 7] Expunge completed"]).await;
+    client.check("EXPUNGE", &["* VANISHED 1:3", "* 1 RECENT", "OK [HIGHESTMODSEQ 7] Expunge completed"]).await;
     let (mailbox, uids) = (server.store.mailbox("INBOX"), UidSet::from_uids([Uid::new(4)]));
     server.store.change(AccountCommand::Expunge { mailbox, uids, deleted_only: false });
-    client.check("NOOP", &["* VANISHED 4", "* OK [HIGHESTMODSEQ 8] Highest", "OK NOOP completed"]).await;
+    client.check("NOOP", &["* VANISHED 4", "* 0 RECENT", "* OK [HIGHESTMODSEQ 8] Highest", "OK NOOP completed"]).await;
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn rfc_7162_6_client_that_returns_learns_of_an_expunge_whose_report_was_de
     let mut returning = server.login().await;
     returning.ok("ENABLE QRESYNC").await;
     assert!(returning.ok("SELECT INBOX (QRESYNC (1000 4))").await.contains("* VANISHED (EARLIER) 2\n"));
-    client.check("NOOP", &["* VANISHED 2", "* OK [HIGHESTMODSEQ 6] Highest", "OK NOOP completed"]).await;
+    client.check("NOOP", &["* VANISHED 2", "* 2 RECENT", "* OK [HIGHESTMODSEQ 6] Highest", "OK NOOP completed"]).await;
     client.check("NOOP", &["OK NOOP completed"]).await;
 }
 
@@ -129,7 +129,7 @@ async fn rfc_7162_3_2_10_2_search_by_sequence_number_delays_vanished() {
     let mut client = server.inbox().await;
     expunge(&server, 1);
     client.check("UID SEARCH 3", &["* SEARCH 3", "OK..."]).await;
-    client.check("UID SEARCH UID 3", &["* SEARCH 3", "* 1 EXPUNGE", "OK..."]).await;
+    client.check("UID SEARCH UID 3", &["* SEARCH 3", "* 1 EXPUNGE", "* 2 RECENT", "OK..."]).await;
 }
 
 #[tokio::test]

@@ -118,7 +118,7 @@ async fn rfc_5182_saved_result() {
     client.check("FETCH $ UID", &["* 1 FETCH (UID 1)", "* 3 FETCH (UID 3)", "OK..."]).await;
     client.check("UID SEARCH $ FROM eve", &["* SEARCH 3", "OK..."]).await;
     client.check("UID STORE $ +FLAGS.SILENT (\\Deleted)", &["OK..."]).await;
-    client.check("EXPUNGE", &["* 3 EXPUNGE", "* 1 EXPUNGE", "OK..."]).await;
+    client.check("EXPUNGE", &["* 3 EXPUNGE", "* 1 EXPUNGE", "* 1 RECENT", "OK..."]).await;
     client.check("FETCH $ UID", &["OK..."]).await;
     client.check("SEARCH RETURN (SAVE MIN) ALL", &["* ESEARCH (TAG \"a9\") MIN 1", "OK..."]).await;
     client.check("COPY $ Trash", &["OK [COPYUID 1005 2 1] Copy completed"]).await;

@@ -55,6 +55,30 @@ async fn rfc_3501_2_3_2_recent_is_reported_once_without_a_commit() {
 }
 
 #[tokio::test]
+async fn rfc_3501_7_3_2_recent_counts_of_all_sessions_add_up_to_the_messages_after_an_expunge() {
+    let last_count = |answer: &str| {
+        answer.lines().rev().find_map(|line| line.strip_prefix("* ")?.strip_suffix(" RECENT")?.parse::<u32>().ok())
+    };
+    let server = Server::new();
+    let mut sessions = Vec::new();
+    for _ in 0..8 {
+        server.store.deliver("Subject: x\r\n\r\nx\r\n");
+        server.store.deliver("Subject: x\r\n\r\nx\r\n");
+        let mut client = server.login().await;
+        let count = last_count(&client.ok("SELECT INBOX").await).unwrap();
+        sessions.push((client, count));
+    }
+    let mut other = server.inbox().await;
+    other.ok("STORE 1:3 +FLAGS.SILENT (\\Deleted)").await;
+    assert_eq!(last_count(&other.ok("EXPUNGE").await), None, "its count has not changed");
+    let mut counts = Vec::new();
+    for (client, count) in &mut sessions {
+        counts.push(last_count(&client.ok("NOOP").await).unwrap_or(*count));
+    }
+    assert_eq!(counts, [0, 1, 2, 2, 2, 2, 2, 2]);
+}
+
+#[tokio::test]
 async fn rfc_3501_6_3_10_status_counts_recent_messages_across_pages() {
     let server = Server::new();
     server.store.deliver("Subject: one\r\n\r\nx\r\n");

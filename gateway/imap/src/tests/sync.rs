@@ -44,7 +44,7 @@ async fn rfc_9051_7_5_1_no_expunge_while_fetch_store_and_search_use_sequence_num
         .await;
     client.check("STORE 4 +FLAGS.SILENT (\\Seen)", &["OK Store completed"]).await;
     client.check("SEARCH UID 4", &["* SEARCH 4", "OK..."]).await;
-    client.check("NOOP", &["* 1 EXPUNGE", "OK NOOP completed"]).await;
+    client.check("NOOP", &["* 1 EXPUNGE", "* 4 RECENT", "OK NOOP completed"]).await;
     client.check("SEARCH UID 4", &["* SEARCH 3", "OK..."]).await;
 }
 
@@ -55,8 +55,8 @@ async fn rfc_9051_6_4_3_expunge_numbers_are_valid_when_sent() {
     let mut client = server.inbox().await;
     let mut other = server.inbox().await;
     client.check("STORE 2:3 +FLAGS.SILENT (\\Deleted)", &["OK Store completed"]).await;
-    client.check("UID EXPUNGE 3:4", &["* 3 EXPUNGE", "OK Expunge completed"]).await;
-    client.check("EXPUNGE", &["* 2 EXPUNGE", "OK Expunge completed"]).await;
+    client.check("UID EXPUNGE 3:4", &["* 3 EXPUNGE", "* 3 RECENT", "OK Expunge completed"]).await;
+    client.check("EXPUNGE", &["* 2 EXPUNGE", "* 2 RECENT", "OK Expunge completed"]).await;
     client.check("EXPUNGE", &["OK Expunge completed"]).await;
     client.check("UID SEARCH ALL", &["* SEARCH 1 4", "OK..."]).await;
     other.check("NOOP", &["* 3 EXPUNGE", "* 2 EXPUNGE", "OK NOOP completed"]).await;
@@ -101,11 +101,20 @@ async fn rfc_4315_and_6851_copy_and_move_return_uids() {
     client
         .check(
             "MOVE 1:2 Archive",
-            &["* OK [COPYUID 1001 1:2 1:2] Moved UIDs", "* 2 EXPUNGE", "* 1 EXPUNGE", "OK Move completed"],
+            &[
+                "* OK [COPYUID 1001 1:2 1:2] Moved UIDs",
+                "* 2 EXPUNGE",
+                "* 1 EXPUNGE",
+                "* 1 RECENT",
+                "OK Move completed",
+            ],
         )
         .await;
     client
-        .check("UID MOVE 3 Archive", &["* OK [COPYUID 1001 3 3] Moved UIDs", "* 1 EXPUNGE", "OK Move completed"])
+        .check(
+            "UID MOVE 3 Archive",
+            &["* OK [COPYUID 1001 3 3] Moved UIDs", "* 1 EXPUNGE", "* 0 RECENT", "OK Move completed"],
+        )
         .await;
     client.check("STATUS Archive (MESSAGES)", &["* STATUS Archive (MESSAGES 3)", "OK..."]).await;
     client.check("UID SEARCH ALL", &["* SEARCH", "OK..."]).await;
@@ -122,7 +131,7 @@ async fn rfc_9051_6_4_6_silent_store_reports_changes_by_others() {
         .await;
     client.check("NOOP", &["OK NOOP completed"]).await;
     expunge(&server.store, 2);
-    client.check("COPY 1:2 Trash", &["* 2 EXPUNGE", "NO [EXPUNGEISSUED]..."]).await;
+    client.check("COPY 1:2 Trash", &["* 2 EXPUNGE", "* 1 RECENT", "NO [EXPUNGEISSUED]..."]).await;
     client.check("STATUS Trash (MESSAGES)", &["* STATUS Trash (MESSAGES 0)", "OK..."]).await;
 }
 

@@ -8,6 +8,8 @@ use crate::grammar::{control::PAGING, request::START_TLS, response::RawEntry};
 /// Lists and rooms have them too, because programs search only for people.
 pub(super) const CLASSES: [&str; 5] =
     ["top", "person", "organizationalPerson", "inetOrgPerson", "mozillaAbPersonAlpha"];
+/// The attributes with which directory servers name the other addresses of a mailbox, in lower case.
+pub(super) const ALIAS_ATTRIBUTES: [&str; 3] = ["mailalternateaddress", "maillocaladdress", "othermailbox"];
 /// What a search for all attributes returns besides the first attribute of each field.
 const MORE: [&str; 5] = ["objectClass", "uid", "displayName", "company", "department"];
 
@@ -83,6 +85,12 @@ pub(super) fn of_card(book: &str, entry: &Entry, selection: &[String]) -> RawEnt
             "uid" => vec![uid.clone().into()],
             "jpegphoto" | "thumbnailphoto" => contact.photo.iter().cloned().collect(),
             "mozillasecondemail" => contact.all(Field::Email).skip(1).take(1).map(Vec::from).collect(),
+            "proxyaddresses" => {
+                let main = contact.all(Field::Email).take(1).map(|address| format!("SMTP:{address}"));
+                let others = contact.all(Field::Email).skip(1).chain(contact.all(Field::Alias));
+                main.chain(others.map(|address| format!("smtp:{address}"))).map(Vec::from).collect()
+            }
+            name if ALIAS_ATTRIBUTES.contains(&name) => contact.all(Field::Alias).map(Vec::from).collect(),
             name => Field::of_attribute(name).into_iter().flat_map(|field| contact.all(field)).map(Vec::from).collect(),
         }
     };

@@ -1,12 +1,16 @@
-//! Tests filters against the index of a card (RFC 4511 4.5.1.7). Letter case and accents do not count.
+//! Tests filters against the index of a card (RFC 4511 4.5.1.7). Letter case, accents and the number of spaces do not
+//! count; in telephone numbers only the digits do (RFC 4517 4.2.29). A mailbox is also found by its aliases.
 
-use securanet_gateway::contacts::{Field, Index, Needle, fold};
+use securanet_gateway::contacts::{Field, Index, Needle, comparable, fold};
 
-use super::entry::CLASSES;
+use super::entry::{ALIAS_ATTRIBUTES, CLASSES};
 use crate::grammar::filter::{Comparison, Filter};
 
 /// The fields of ambiguous name resolution (MS-ADTS 3.1.1.3.1.3.4).
-const ANR: [Field; 6] = [Field::Name, Field::GivenName, Field::Surname, Field::Email, Field::Nickname, Field::Office];
+const ANR: [Field; 7] =
+    [Field::Name, Field::GivenName, Field::Surname, Field::Email, Field::Alias, Field::Nickname, Field::Office];
+/// Begins the values of `proxyAddresses`, folded.
+const SMTP_PREFIX: &str = "smtp:";
 
 /// A filter with its attributes resolved and its values folded.
 #[derive(Debug)]
@@ -29,6 +33,39 @@ pub(crate) enum Test {
 impl Test {
     fn prefix(text: &str) -> Self {
         Self::Substrings(vec![text.to_owned(), String::new()])
+    }
+
+    /// The test with its texts in the form in which the index has the values of a field.
+    fn for_field(&self, field: Field) -> Self {
+        match self {
+            Self::Compare(how, text) => Self::Compare(*how, comparable(field, text).trim().to_owned()),
+            Self::Substrings(parts) => {
+                let mut parts: Vec<_> = parts.iter().map(|part| comparable(field, part)).collect();
+                if let [first, .., last] = &mut parts[..] {
+                    *first = first.trim_start().to_owned();
+                    *last = last.trim_end().to_owned();
+                }
+                Self::Substrings(parts)
+            }
+        }
+    }
+
+    /// The test for the address in a value of `proxyAddresses`; `None` if it asks for another kind of address.
+    fn without_smtp_prefix(mut self) -> Option<Self> {
+        let (text, is_beginning) = match &mut self {
+            Self::Compare(_, text) => (text, false),
+            Self::Substrings(parts) => (parts.first_mut()?, true),
+        };
+        let is_part_of_prefix = is_beginning && SMTP_PREFIX.starts_with(text.as_str());
+        *text = if is_part_of_prefix { String::new() } else { text.strip_prefix(SMTP_PREFIX)?.to_owned() };
+        if let Self::Substrings(parts) = &mut self
+            && let [first, second, ..] = &mut parts[..]
+            && first.is_empty()
+            && let Some(rest) = second.strip_prefix(SMTP_PREFIX)
+        {
+            *second = rest.to_owned();
+        }
+        Some(self)
     }
 
     fn holds(&self, value: &str) -> bool {
@@ -83,13 +120,28 @@ impl Matcher {
             "objectclass" | "objectcategory" => {
                 Self::Constant(Some(CLASSES.iter().any(|class| test.holds(&fold(class)))))
             }
-            "anr" => Self::ambiguous(test.beginning()),
-            name => Field::of_attribute(name).map_or(Self::Constant(None), |field| Self::Value(field, test)),
+            "anr" => Self::ambiguous(test.for_field(Field::Name).beginning()),
+            "mail" | "rfc822mailbox" => Self::address(&test),
+            "proxyaddresses" => {
+                test.without_smtp_prefix().map_or(Self::Constant(Some(false)), |test| Self::address(&test))
+            }
+            name if ALIAS_ATTRIBUTES.contains(&name) => Self::value(Field::Alias, &test),
+            name => Field::of_attribute(name).map_or(Self::Constant(None), |field| Self::value(field, &test)),
         }
+    }
+
+    fn value(field: Field, test: &Test) -> Self {
+        Self::Value(field, test.for_field(field))
+    }
+
+    fn address(test: &Test) -> Self {
+        Self::Or(vec![Self::value(Field::Email, test), Self::value(Field::Alias, test)])
     }
 
     /// Any of the fields begins with the text, or given name and surname begin with its two parts.
     fn ambiguous(text: &str) -> Self {
+        // Outlook asks for an address with its prefix.
+        let text = text.strip_prefix(SMTP_PREFIX).unwrap_or(text);
         let begins = |field, text| Self::Value(field, Test::prefix(text));
         let both = |(given, surname)| Self::And(vec![begins(Field::GivenName, given), begins(Field::Surname, surname)]);
         let split = text.split_once(' ').into_iter().flat_map(|(first, second)| [(first, second), (second, first)]);
@@ -155,6 +207,22 @@ mod tests {
             ("(anr=sales)", Some(false)),
             ("(sn=number 2*2)", Some(false)),
             ("(!(telephoneNumber=*))", Some(true)),
+            ("(cn=  peter   number 2 )", Some(true)),
+            ("(cn= peter  n*ber  2 )", Some(true)),
+            ("(mobile=+49305550123)", Some(true)),
+            ("(mobile=+49 305 550 1-23)", Some(true)),
+            ("(mobile=*30555*0 123)", Some(true)),
+            ("(mobile=+4930555012)", Some(false)),
+            ("(mail=Info@corp.example)", Some(true)),
+            ("(!(mail=info@*))", Some(false)),
+            ("(anr=smtp:info@corp)", Some(true)),
+            ("(proxyAddresses=SMTP:info@corp.example)", Some(true)),
+            ("(proxyAddresses=smtp:user2*)", Some(true)),
+            ("(proxyAddresses=*smtp:info@*)", Some(true)),
+            ("(proxyAddresses=*)", Some(true)),
+            ("(proxyAddresses=x500:info@corp.example)", Some(false)),
+            ("(mailAlternateAddress=info@corp.example)", Some(true)),
+            ("(mailAlternateAddress=user2@corp.example)", Some(false)),
             ("(objectClass=group)", Some(false)),
             ("(!(shoeSize=38))", None),
             ("(|(shoeSize=38)(department>=r))", Some(true)),

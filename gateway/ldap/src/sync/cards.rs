@@ -12,7 +12,9 @@ fn card(prefix: &str, entry: &Entry, domains: &Domains) -> Option<CompanyCard> {
     let address = entry.addresses.first().filter(|_| !entry.is_hidden && !domains.is_own_contact(entry))?;
     let local = domains.local_form(address).filter(|_| entry.class != Class::Contact);
     let name = format!("{prefix}{}", hex(entry.id.as_bytes()));
-    Some(CompanyCard::new(&name, &entry.contact, local.map(|address| address.domain().clone())))
+    let mut contact = entry.contact.clone();
+    contact.add_aliases(&entry.addresses[1..]);
+    Some(CompanyCard::new(&name, &contact, local.map(|address| address.domain().clone())))
 }
 
 /// Adds the differences to the report, and writes them unless this is a dry run.

@@ -9,7 +9,10 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use securanet_gateway::{
     clock,
     listener::{line::StreamError, progress::Progress},
-    mail::inspection::{Arrival, Inspection, Stage},
+    mail::{
+        inspection::{Arrival, Inspection, Stage},
+        local_delivery::logged_addresses,
+    },
 };
 use tokio::time::Instant;
 
@@ -189,15 +192,20 @@ impl Conversation {
             Some(protection) => (protection.settings().await, protection.gateway_names()),
             None => Default::default(),
         };
+        let is_submitted = transaction.envelope.submitter.is_some();
+        let is_relayed = self.is_relay();
+        if let Some(protection) = self.smtp.protection.as_ref().filter(|_| !is_submitted && !is_relayed) {
+            protection.note_arrival(self.peer, &transaction.envelope.mail.sender);
+        }
         Some(inspector.begin(Arrival {
             settings,
             gateways,
-            is_submitted: transaction.envelope.submitter.is_some(),
+            is_submitted,
             id: id.to_owned(),
             peer: self.peer,
             helo: transaction.client.name.as_str().to_owned(),
             sender: transaction.envelope.mail.sender.clone(),
-            is_relayed: self.is_relay(),
+            is_relayed,
         }))
     }
 
@@ -378,10 +386,14 @@ impl Conversation {
         metric::message(self.smtp.protocol(), outcome);
         // In LMTP, some recipients can succeed while others fail.
         let failed_recipients = replies.iter().filter(|reply| !reply.is_positive()).count();
+        let failed =
+            envelope.recipients.iter().zip(replies).filter(|(_, reply)| best.is_positive() && !reply.is_positive());
         tracing::info!(
             mail = id, message_id, by = envelope.submitter.as_ref().map(|submitter| submitter.to_string()),
             from = %envelope.mail.sender, recipients = envelope.recipients.len(), size_bytes, outcome,
-            failed_recipients, code = best.code(), status = best.status(), text = best.text(), results, "message"
+            failed_recipients, code = best.code(), status = best.status(), text = best.text(), results,
+            to = envelope.logged_recipients(), accounts = envelope.logged_accounts(),
+            failed_to = logged_addresses(failed.map(|(recipient, _)| &recipient.rcpt.recipient)), "message"
         );
         for reply in replies {
             self.reply_with(reply).await?;

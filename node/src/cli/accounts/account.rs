@@ -11,7 +11,8 @@ use serde_json::json;
 use super::quota::{QuotaArgs, quota};
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, items, print_table, read_password, say, text, time},
+    cli::domains::domain::postmaster::warn_of_new_postmaster,
+    terminal::{format_times, items, print_json, print_rows, print_table, read_password, say, text, time},
 };
 
 /// Actions on accounts.
@@ -42,11 +43,17 @@ pub(crate) enum Account {
         /// Only accounts of this domain.
         #[arg(long)]
         domain: Option<String>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Show an account, its quota and its usage.
     Show {
         /// Address of the account.
         address: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Suspend an account: logins and incoming mail are refused.
     Suspend {
@@ -113,7 +120,7 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             let made = api.json(Method::POST, "/v1/accounts", Some(new)).await?;
             say!("account {} added", text(&made["address"]));
         }
-        Account::List { domain } => {
+        Account::List { domain, json } => {
             let filter = domain.map(|domain| format!("?domain={}", escape(&domain))).unwrap_or_default();
             let columns = [
                 ("address", "address"),
@@ -123,9 +130,10 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
                 ("messages max", "quota.messages_max"),
                 ("shard", "group"),
             ];
-            print_table(&columns, &api.rows(&format!("/v1/accounts{filter}")).await?);
+            print_rows(&columns, api.rows(&format!("/v1/accounts{filter}")).await?, json);
         }
-        Account::Show { address } => {
+        Account::Show { address, json: true } => print_json(&api.get(&account_path(&address)).await?),
+        Account::Show { address, json: false } => {
             let columns = [
                 ("address", "address"),
                 ("name", "display_name"),
@@ -160,7 +168,8 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
 }
 
 async fn suspend(api: &AdminApi, address: &str, suspended: bool) -> anyhow::Result<()> {
-    api.json(Method::PATCH, &account_path(address), Some(json!({ "suspended": suspended }))).await?;
+    let change = json!({ "suspended": suspended });
+    warn_of_new_postmaster(api, api.json(Method::PATCH, &account_path(address), Some(change))).await?;
     say!("account {address} {}", if suspended { "suspended" } else { "resumed" });
     Ok(())
 }
@@ -176,7 +185,7 @@ async fn remove_account(api: &AdminApi, address: &str, yes: bool) -> anyhow::Res
             bail!("that is not {}; nothing was changed", visible(address));
         }
     }
-    api.json(Method::DELETE, &account_path(address), None).await?;
+    warn_of_new_postmaster(api, api.json(Method::DELETE, &account_path(address), None)).await?;
     say!("account {address} removed");
     Ok(())
 }

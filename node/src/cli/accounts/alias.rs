@@ -7,7 +7,8 @@ use serde_json::json;
 use super::forward;
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say, text},
+    cli::domains::domain::postmaster::warn_of_new_postmaster,
+    terminal::{print_rows, say, text},
 };
 
 /// Actions on aliases.
@@ -21,7 +22,11 @@ pub(crate) enum Alias {
         target: String,
     },
     /// List all aliases.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Remove an alias.
     Remove {
         /// Address of the alias.
@@ -38,11 +43,12 @@ pub(crate) async fn alias(api: &AdminApi, action: Alias) -> anyhow::Result<()> {
             say!("alias {} delivers to {}", text(&made["address"]), text(&made["target"]));
             forward::warn_of_external(api, std::slice::from_ref(&target)).await?;
         }
-        Alias::List => {
-            print_table(&[("alias", "address"), ("delivers to", "target")], &api.rows("/v1/aliases").await?);
+        Alias::List { json } => {
+            print_rows(&[("alias", "address"), ("delivers to", "target")], api.rows("/v1/aliases").await?, json);
         }
         Alias::Remove { address } => {
-            api.json(Method::DELETE, &format!("/v1/aliases/{}", escape(&address)), None).await?;
+            let path = format!("/v1/aliases/{}", escape(&address));
+            warn_of_new_postmaster(api, api.json(Method::DELETE, &path, None)).await?;
             say!("alias {address} removed");
         }
     }

@@ -1,11 +1,11 @@
 //! `securanet contact`: the company address list, through the admin API. Files are read here, not by the node.
 
-use std::path::PathBuf;
+use std::{collections::HashMap, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 use hyper::Method;
 use securanet_gateway::{
-    contacts::{self, Field, files, vcard::VCard},
+    contacts::{self, Field, files},
     mail::name,
     model::contacts::DEFAULT_BOOK,
 };
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     api::{AdminApi, escape},
     terminal::{print_table, say, text},
-    transfer::cards::{book_path, read, store},
+    transfer::cards::{self, Encoding, Totals},
 };
 
 /// Actions on the company address list.
@@ -35,7 +35,9 @@ pub(crate) enum Contact {
         #[command(flatten)]
         details: ContactDetails,
     },
-    /// Add external contacts from a vCard, CSV or LDIF file of Outlook, Google or Thunderbird.
+    /// Add external contacts from a vCard, CSV or LDIF file of Outlook, Google, Thunderbird or a directory.
+    ///
+    /// Prints each row and value that is left out, with its line. Fails if a contact is left out.
     Import {
         /// The file.
         file: PathBuf,
@@ -45,6 +47,9 @@ pub(crate) enum Contact {
         /// Add them to the personal contacts of this account instead.
         #[arg(long, value_name = "ADDRESS", conflicts_with = "domain")]
         account: Option<String>,
+        /// The encoding of the file, such as windows-1250. Default: UTF-8, UTF-16, or else windows-1252.
+        #[arg(long, value_name = "NAME", value_parser = Encoding::parse)]
+        encoding: Option<Encoding>,
     },
     /// List or export the company address list.
     List {
@@ -53,6 +58,9 @@ pub(crate) enum Contact {
         /// Format of the output.
         #[arg(long, default_value = "table", ignore_case = true)]
         format: ContactFormat,
+        /// Print JSON.
+        #[arg(long, conflicts_with = "format")]
+        json: bool,
     },
     /// Remove an external contact.
     Remove {
@@ -123,15 +131,26 @@ pub(crate) async fn run(api: &AdminApi, action: Contact) -> anyhow::Result<()> {
     match action {
         Contact::Add { address, name, domain, details } => {
             let card = new_card(&address, name, details)?;
-            store(api, COMPANY, json!({ "domain": domain }), vec![card]).await
+            let mut totals = Totals::default();
+            totals.add(&api.json(Method::POST, COMPANY, Some(json!({ "domain": domain, "cards": [card] }))).await?);
+            totals.finish()
         }
-        Contact::Import { file, domain, account: None } => {
-            store(api, COMPANY, json!({ "domain": domain }), read(&file)?).await
+        Contact::Import { file, domain, account, encoding } => {
+            let import = encoding.map_or_else(|| cards::read(&file), |encoding| cards::read_in(&file, encoding))?;
+            match account {
+                Some(account) => cards::store(api, &cards::book_path(&account, DEFAULT_BOOK), json!({}), import).await,
+                None => cards::store(api, COMPANY, json!({ "domain": domain }), import).await,
+            }
         }
-        Contact::Import { file, account: Some(account), .. } => {
-            store(api, &book_path(&account, DEFAULT_BOOK), json!({}), read(&file)?).await
+        Contact::List { search, format, json } => {
+            let rows = find(api, &search.unwrap_or_default()).await?;
+            if json {
+                println!("{}", serde_json::to_string_pretty(&rows)?);
+            } else {
+                print_list(rows, format);
+            }
+            Ok(())
         }
-        Contact::List { search, format } => list(api, &search.unwrap_or_default(), format).await,
         Contact::Remove { contact } => {
             api.json(Method::DELETE, &format!("{COMPANY}/{}", escape(&contact)), None).await?;
             say!("contact {contact} removed");
@@ -167,7 +186,7 @@ fn new_card(address: &str, name: Option<String>, details: ContactDetails) -> any
     Ok(contact.named().to_vcard("new"))
 }
 
-async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Result<()> {
+async fn find(api: &AdminApi, search: &str) -> anyhow::Result<Vec<Value>> {
     let mut rows: Vec<Value> = Vec::new();
     loop {
         let after = rows.last().map(|row| format!("&after={}", escape(&text(&row["id"])))).unwrap_or_default();
@@ -178,20 +197,38 @@ async fn list(api: &AdminApi, search: &str, format: ContactFormat) -> anyhow::Re
         rows.extend(page);
     }
     rows.sort_by_cached_key(|row| contacts::fold(row["name"].as_str().unwrap_or_default()));
+    Ok(rows)
+}
+
+fn print_list(mut rows: Vec<Value>, format: ContactFormat) {
     let cards = rows.iter().filter_map(|row| row["vcard"].as_str());
-    let fields = cards.clone().filter_map(|card| Some(VCard::parse(card).ok()?.contact()));
     match format {
-        ContactFormat::Csv => print!("{}", files::csv::write(fields)),
-        ContactFormat::Ldif => print!("{}", files::ldif::write(fields)),
+        ContactFormat::Csv => print!("{}", files::csv::write_cards(cards)),
+        ContactFormat::Ldif => print!("{}", files::ldif::write_cards(cards)),
         ContactFormat::Vcard => print!("{}", cards.collect::<String>()),
         ContactFormat::Table => {
-            // Without an address, a contact can be removed only by its id.
-            rows.iter_mut().filter(|row| row["address"] == "").for_each(|row| row["address"] = row["id"].clone());
+            add_ids(&mut rows);
             print_table(
                 &[("name", "name"), ("address or id", "address"), ("phone", "phone"), ("from", "origin")],
                 &rows,
             );
         }
     }
-    Ok(())
+}
+
+/// Shows the id of each contact that cannot be removed by its address, because it has none or shares it.
+fn add_ids(rows: &mut [Value]) {
+    let address = |row: &Value| row["address"].as_str().unwrap_or_default().to_owned();
+    let mut counts = HashMap::<_, usize>::new();
+    for row in rows.iter().filter(|row| row["origin"] == "external") {
+        *counts.entry(contacts::fold(&address(row))).or_default() += 1;
+    }
+    for row in rows {
+        let address = address(row);
+        if address.is_empty() {
+            row["address"] = row["id"].clone();
+        } else if row["origin"] == "external" && counts.get(&contacts::fold(&address)) > Some(&1) {
+            row["address"] = json!(format!("{address} ({})", text(&row["id"])));
+        }
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say},
+    terminal::{print_json, print_rows, print_table, say},
 };
 
 /// Actions on the forwarding of accounts' mail.
@@ -27,9 +27,16 @@ pub(crate) enum Forward {
     Show {
         /// Address of the account.
         address: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// List all accounts that forward mail.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Stop forwarding the mail of an account.
     Remove {
         /// Address of the account.
@@ -50,11 +57,11 @@ pub(crate) async fn forward(api: &AdminApi, action: Forward) -> anyhow::Result<(
             say!("mail for {address} is forwarded to {}; {copy}", to.join(", "));
             warn_of_external(api, &to).await?;
         }
-        Forward::Show { address } => {
+        Forward::Show { address, json } => {
             let shown = api.json(Method::GET, &path(&address), None).await?;
-            print_table(&COLUMNS, &[shown]);
+            if json { print_json(&shown) } else { print_table(&COLUMNS, &[shown]) }
         }
-        Forward::List => print_table(&COLUMNS, &api.rows("/v1/forwardings").await?),
+        Forward::List { json } => print_rows(&COLUMNS, api.rows("/v1/forwardings").await?, json),
         Forward::Remove { address } => {
             api.json(Method::DELETE, &path(&address), None).await?;
             say!("mail for {address} is no longer forwarded");

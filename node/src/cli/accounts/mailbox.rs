@@ -1,13 +1,17 @@
 //! `securanet mailbox`
 
+use std::io::IsTerminal;
+
+use anyhow::ensure;
 use clap::Subcommand;
 use hyper::Method;
+use securanet_gateway::model::MailboxName;
 use serde_json::json;
 
 use super::account::account_path;
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say},
+    terminal::{confirm, print_rows, say},
 };
 
 /// Actions on the mailboxes of an account.
@@ -17,6 +21,9 @@ pub(crate) enum Mailbox {
     List {
         /// Address of the account.
         address: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Create a mailbox.
     Create {
@@ -34,19 +41,22 @@ pub(crate) enum Mailbox {
         /// New name.
         to: String,
     },
-    /// Delete a mailbox and its messages.
+    /// Delete a mailbox and its messages. On a terminal, asks first if it has messages.
     Delete {
         /// Address of the account.
         address: String,
         /// Name of the mailbox.
         name: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
 /// `securanet mailbox`
 pub(crate) async fn mailbox(api: &AdminApi, action: Mailbox) -> anyhow::Result<()> {
     match action {
-        Mailbox::List { address } => {
+        Mailbox::List { address, json } => {
             let columns = [
                 ("mailbox", "name"),
                 ("use", "special_use"),
@@ -54,7 +64,7 @@ pub(crate) async fn mailbox(api: &AdminApi, action: Mailbox) -> anyhow::Result<(
                 ("unseen", "unseen"),
                 ("bytes", "size_bytes"),
             ];
-            print_table(&columns, &api.rows(&format!("{}/mailboxes", account_path(&address))).await?);
+            print_rows(&columns, api.rows(&format!("{}/mailboxes", account_path(&address))).await?, json);
         }
         Mailbox::Create { address, name } => {
             let path = format!("{}/mailboxes", account_path(&address));
@@ -66,11 +76,28 @@ pub(crate) async fn mailbox(api: &AdminApi, action: Mailbox) -> anyhow::Result<(
             api.json(Method::PATCH, &path, Some(json!({ "name": to }))).await?;
             say!("mailbox {from} renamed to {to}");
         }
-        Mailbox::Delete { address, name } => {
+        Mailbox::Delete { address, name, yes } => {
+            if !yes && std::io::stdin().is_terminal() {
+                confirm_deletion(api, &address, &name).await?;
+            }
             let path = format!("{}/mailboxes/{}", account_path(&address), escape(&name));
             api.json(Method::DELETE, &path, None).await?;
             say!("mailbox {name} deleted");
         }
     }
+    Ok(())
+}
+
+/// Asks, unless the mailbox is empty or missing.
+async fn confirm_deletion(api: &AdminApi, address: &str, name: &str) -> anyhow::Result<()> {
+    let name = MailboxName::parse(name)?.to_string();
+    let mailboxes = api.rows(&format!("{}/mailboxes", account_path(address))).await?;
+    let Some(mailbox) = mailboxes.iter().find(|row| row["name"] == name && row["messages"] != 0) else {
+        return Ok(());
+    };
+    let messages = &mailbox["messages"];
+    let noun = if messages == 1 { "message" } else { "messages" };
+    let question = format!("delete mailbox {name} of {address} and its {messages} {noun} for good?");
+    ensure!(confirm(&question)?, "not confirmed; nothing was changed");
     Ok(())
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::account::account_path;
 use crate::{
     api::AdminApi,
-    terminal::{format_times, print_table, read_password, say, text},
+    terminal::{format_times, print_rows, read_password, say, text},
 };
 
 /// Actions on passwords.
@@ -40,6 +40,9 @@ pub(crate) enum Password {
     AppList {
         /// Address of the account.
         address: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Remove an app password.
     AppRemove {
@@ -74,9 +77,11 @@ pub(crate) async fn password(api: &AdminApi, action: Password) -> anyhow::Result
             let made = api.json(Method::POST, &path, Some(new)).await?;
             say!("app password {} of {address}, shown only once: {}", text(&made["id"]), text(&made["password"]));
         }
-        Password::AppList { address } => {
+        Password::AppList { address, json } => {
             let mut rows = api.rows(&format!("{}/app-passwords", account_path(&address))).await?;
-            format_times(&mut rows, &["created_unix_millis", "expires_unix_millis", "last_used_unix_millis"]);
+            if !json {
+                format_times(&mut rows, &["created_unix_millis", "expires_unix_millis", "last_used_unix_millis"]);
+            }
             let columns = [
                 ("number", "id"),
                 ("label", "label"),
@@ -85,7 +90,7 @@ pub(crate) async fn password(api: &AdminApi, action: Password) -> anyhow::Result
                 ("expires", "expires_unix_millis"),
                 ("last used", "last_used_unix_millis"),
             ];
-            print_table(&columns, &rows);
+            print_rows(&columns, rows, json);
         }
         Password::AppRemove { address, id } => {
             api.json(Method::DELETE, &format!("{}/app-passwords/{id}", account_path(&address)), None).await?;

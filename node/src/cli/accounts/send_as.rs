@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say},
+    terminal::{print_rows, say},
 };
 
 /// Actions on permissions to send from other addresses.
@@ -26,6 +26,9 @@ pub(crate) enum SendAs {
     List {
         /// Address of the account.
         account: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Remove a permission.
     Remove {
@@ -49,8 +52,8 @@ pub(crate) async fn send_as(api: &AdminApi, action: SendAs) -> anyhow::Result<()
             api.json(Method::POST, &path(&account), Some(new)).await?;
             say!("{account} may send {}{address}", if on_behalf { "on behalf of " } else { "as " });
         }
-        SendAs::List { account } => {
-            print_table(&[("address", "address"), ("kind", "kind")], &api.rows(&path(&account)).await?);
+        SendAs::List { account, json } => {
+            print_rows(&[("address", "address"), ("kind", "kind")], api.rows(&path(&account)).await?, json);
         }
         SendAs::Remove { account, address, on_behalf } => {
             let permission = format!("{}/{}/{}", path(&account), kind(on_behalf), escape(&address));

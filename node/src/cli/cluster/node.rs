@@ -6,14 +6,18 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, text},
+    terminal::{print_rows, text},
 };
 
 /// Actions on the nodes of the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
     /// List all nodes.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Create a token with which one new node can join the cluster.
     Token {
         /// Hours until the token expires.
@@ -74,7 +78,7 @@ pub(crate) async fn node(api: &AdminApi, action: Node) -> anyhow::Result<()> {
         api.json(Method::PATCH, &format!("/v1/nodes/{}", escape(name)), Some(new)).await
     };
     match action {
-        Node::List => print_table(&COLUMNS, &api.rows("/v1/nodes").await?),
+        Node::List { json } => print_rows(&COLUMNS, api.rows("/v1/nodes").await?, json),
         Node::Token { hours } => token(api, hours, None).await?,
         Node::Replace { name, hours } => token(api, hours, Some(&name)).await?,
         Node::Drain { name } => {

@@ -92,7 +92,7 @@ mod tests {
     const LEVEL: u32 = Level::NEWEST.get();
 
     fn check(level: u32, change: impl FnOnce(&mut Reports)) -> String {
-        let Overview { mut nodes, survives, groups, problems } = with(change);
+        let Overview { mut nodes, survives, groups, problems, .. } = with(change);
         nodes.retain(|node| node.roles != "gateway");
         let (version, cluster, hostname, disk_free_bytes, disk_reserve_bytes, data_bytes) = Default::default();
         let survives = Some(survives);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::print_table,
+    terminal::{print_json, print_table},
 };
 
 /// Actions on DKIM keys.
@@ -28,6 +28,9 @@ pub(crate) enum Dkim {
     List {
         /// Domain name.
         domain: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Sign with a key, which replaces the active key of the same algorithm.
     Activate {
@@ -69,7 +72,8 @@ fn path(domain: &str) -> String {
 pub(crate) async fn dkim(api: &AdminApi, action: Dkim) -> anyhow::Result<()> {
     match action {
         Dkim::Add { domain, algorithm, selector } => add(api, &domain, algorithm, selector).await,
-        Dkim::List { domain } => {
+        Dkim::List { domain, json: true } => api.get(&path(&domain)).await.map(|keys| print_json(&keys)),
+        Dkim::List { domain, json: false } => {
             let rows = api.rows(&path(&domain)).await?;
             let columns = [("selector", "selector"), ("algorithm", "algorithm"), ("state", "state")];
             print_table(&columns, &rows);

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::print_table,
+    terminal::print_rows,
 };
 
 /// Actions on TLS reports (RFC 8460).
@@ -17,6 +17,9 @@ pub(crate) enum TlsReport {
         /// Day in UTC: 2026-11-22.
         #[arg(long)]
         day: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Send a day's reports within a minute, even if they were sent before.
     Send {
@@ -33,7 +36,7 @@ pub(crate) enum TlsReport {
 pub(crate) async fn tls_report(api: &AdminApi, action: TlsReport) -> anyhow::Result<()> {
     let path = |day: &str| format!("/v1/tls-reports/{}", escape(day));
     match action {
-        TlsReport::List { day } => {
+        TlsReport::List { day, json } => {
             let rows = api.rows(&path(&day)).await?;
             let columns = [
                 ("domain", "domain"),
@@ -41,7 +44,7 @@ pub(crate) async fn tls_report(api: &AdminApi, action: TlsReport) -> anyhow::Res
                 ("failures", "failures"),
                 ("due", "due_unix_millis"),
             ];
-            print_table(&columns, &rows);
+            print_rows(&columns, rows, json);
         }
         TlsReport::Send { day, domain } => {
             let domains: Vec<String> = domain.into_iter().collect();

@@ -6,14 +6,18 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, print_table, say},
+    terminal::{format_times, print_rows, say},
 };
 
 /// Actions on bans.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ban {
     /// List the bans that are in force, with their ends and reasons.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Refuse new connections from an address or a network on all gateways.
     Add {
         /// An address or a network; an IPv6 address stands for its /64.
@@ -36,9 +40,11 @@ pub(crate) enum Ban {
 /// `securanet ban`
 pub(crate) async fn ban(api: &AdminApi, action: Ban) -> anyhow::Result<()> {
     match action {
-        Ban::List => {
+        Ban::List { json } => {
             let mut rows = api.rows("/v1/bans").await?;
-            format_times(&mut rows, &["since_unix_millis", "until_unix_millis"]);
+            if !json {
+                format_times(&mut rows, &["since_unix_millis", "until_unix_millis"]);
+            }
             let columns = [
                 ("network", "network"),
                 ("since", "since_unix_millis"),
@@ -46,7 +52,7 @@ pub(crate) async fn ban(api: &AdminApi, action: Ban) -> anyhow::Result<()> {
                 ("times", "times"),
                 ("reason", "reason"),
             ];
-            print_table(&columns, &rows);
+            print_rows(&columns, rows, json);
         }
         Ban::Add { network, duration, reason } => {
             let connection = std::env::var("SSH_CONNECTION").unwrap_or_default();

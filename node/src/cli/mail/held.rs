@@ -6,14 +6,18 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{format_times, print_table, say, text},
+    terminal::{format_times, print_rows, say, text},
 };
 
 /// Actions on accepted mail that could not be stored in a mailbox.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Held {
     /// List held mail with its recipients and the reason.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Try to store a message again.
     Release {
         /// Id of the message, as `held list` shows it.
@@ -32,9 +36,11 @@ pub(crate) enum Held {
 /// `securanet held`
 pub(crate) async fn held(api: &AdminApi, action: Held) -> anyhow::Result<()> {
     match action {
-        Held::List => {
+        Held::List { json } => {
             let mut rows = all_held(api).await?;
-            format_times(&mut rows, &["since_unix_millis", "queued_unix_millis"]);
+            if !json {
+                format_times(&mut rows, &["since_unix_millis", "queued_unix_millis"]);
+            }
             let columns = [
                 ("id", "id"),
                 ("account", "account"),
@@ -45,7 +51,7 @@ pub(crate) async fn held(api: &AdminApi, action: Held) -> anyhow::Result<()> {
                 ("from", "sender"),
                 ("bytes", "size_bytes"),
             ];
-            print_table(&columns, &rows);
+            print_rows(&columns, rows, json);
         }
         Held::Release { id, to } => {
             let path = format!("/v1/held/{}/release", escape(&id));

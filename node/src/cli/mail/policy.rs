@@ -6,14 +6,18 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say, text},
+    terminal::{print_json, print_rows, print_table, say, text},
 };
 
 /// Actions on policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
     /// List all policies with their values.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Show the policies that apply to a message, their values, and the scope that sets each.
     Explain {
         /// Sender of the message; `<>` for bounces.
@@ -22,6 +26,9 @@ pub(crate) enum Policy {
         /// Recipient of the message.
         #[arg(long)]
         recipient: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Set or unset a policy.
     Set {
@@ -41,7 +48,8 @@ pub(crate) enum Policy {
 /// `securanet policy`
 pub(crate) async fn policy(api: &AdminApi, action: Policy) -> anyhow::Result<()> {
     match action {
-        Policy::List => {
+        Policy::List { json: true } => print_json(&api.get("/v1/policies").await?),
+        Policy::List { json: false } => {
             let mut rows = api.rows("/v1/policies").await?;
             for row in &mut rows {
                 let set = row["values"].as_array().into_iter().flatten();
@@ -62,7 +70,7 @@ pub(crate) async fn policy(api: &AdminApi, action: Policy) -> anyhow::Result<()>
             ];
             print_table(&columns, &rows);
         }
-        Policy::Explain { sender, recipient } => {
+        Policy::Explain { sender, recipient, json } => {
             let path = format!("/v1/policies/explain?sender={}&recipient={}", escape(&sender), escape(&recipient));
             let columns = [
                 ("policy", "key"),
@@ -72,7 +80,7 @@ pub(crate) async fn policy(api: &AdminApi, action: Policy) -> anyhow::Result<()>
                 ("default", "default"),
                 ("depends on", "of"),
             ];
-            print_table(&columns, &api.rows(&path).await?);
+            print_rows(&columns, api.rows(&path).await?, json);
         }
         Policy::Set { key, value, domain, account } => {
             let new = json!({ "value": value, "domain": domain, "account": account });

@@ -7,18 +7,25 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{items, print_table, say, text, time},
+    terminal::{items, print_json, print_table, say, text, time},
 };
 
 /// Actions on quarantined messages.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quarantine {
     /// List quarantined messages, oldest first.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Show the origin, the recipients and the reasons of a message.
     Show {
         /// Id of the message, as `quarantine list` and the recipient's notice show it.
         id: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Deliver a message unchanged to its recipients.
     Release {
@@ -36,8 +43,9 @@ pub(crate) enum Quarantine {
 pub(crate) async fn run(api: &AdminApi, action: Quarantine) -> anyhow::Result<()> {
     let path = |id: &str| format!("/v1/quarantine/{}", escape(id));
     match action {
-        Quarantine::List => list(api).await?,
-        Quarantine::Show { id } => {
+        Quarantine::List { json } => list(api, json).await?,
+        Quarantine::Show { id, json: true } => print_json(&api.get(&path(&id)).await?),
+        Quarantine::Show { id, json: false } => {
             let message = api.get(&path(&id)).await?;
             let [from, subject, size] = ["from", "subject", "size_bytes"].map(|field| text(&message[field]));
             println!("From: {from}\nSubject: {subject}\n{size} bytes");
@@ -75,7 +83,7 @@ pub(crate) fn show_record(record: &Value) {
     }
 }
 
-async fn list(api: &AdminApi) -> anyhow::Result<()> {
+async fn list(api: &AdminApi, as_json: bool) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     let mut after = "0".to_owned();
     loop {
@@ -85,6 +93,10 @@ async fn list(api: &AdminApi) -> anyhow::Result<()> {
         }
         rows.extend_from_slice(items(&page["messages"]));
         after = text(&page["next"]);
+    }
+    if as_json {
+        print_json(&Value::Array(rows));
+        return Ok(());
     }
     for row in &mut rows {
         let first = row["decisions"][0].clone();

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, say, text},
+    terminal::{print_rows, say, text},
 };
 
 /// Actions on permissions to submit mail without authentication.
@@ -38,7 +38,11 @@ pub(crate) enum Relay {
         recipients_per_hour: u32,
     },
     /// List all relay permissions.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Remove a relay permission.
     Remove {
         /// Name of the permission.
@@ -63,7 +67,7 @@ pub(crate) async fn relay(api: &AdminApi, action: Relay) -> anyhow::Result<()> {
                 eprintln!("warning: {}", text(warning));
             }
         }
-        Relay::List => {
+        Relay::List { json } => {
             let columns = [
                 ("relay", "name"),
                 ("from", "networks"),
@@ -72,7 +76,7 @@ pub(crate) async fn relay(api: &AdminApi, action: Relay) -> anyhow::Result<()> {
                 ("to (-: all)", "recipient_domains"),
                 ("recipients per hour", "recipients_per_hour"),
             ];
-            print_table(&columns, &api.rows("/v1/relays").await?);
+            print_rows(&columns, api.rows("/v1/relays").await?, json);
         }
         Relay::Remove { name } => {
             api.json(Method::DELETE, &format!("/v1/relays/{}", escape(&name)), None).await?;

@@ -15,7 +15,7 @@ use securanet_wire::enrolment::{
 };
 use tokio::time::timeout;
 
-use super::{authority, two_sites};
+use super::{authority, single_node::SingleNode, two_sites};
 use crate::{
     cluster::{
         call::call_error,
@@ -153,14 +153,14 @@ pub(crate) async fn join_cluster(config: &Config, token: &str) -> anyhow::Result
     let cluster = cluster_of(config)?;
     let folder = cluster.folder(config)?;
     let files = Files::in_directory(&folder);
-    match &config.data_directory {
-        Some(data) => check_empty(data)?,
-        None if files.has_valid_certificate()? => {
-            bail!("this gateway has joined already; to join again, delete {}", files.0.certificate.display())
-        }
-        None => {}
+    if config.data_directory.is_none() && files.has_valid_certificate()? {
+        bail!("this gateway has joined already; to join again, delete {}", files.0.certificate.display());
     }
+    let single_node = SingleNode::inspect(config).await?;
     let welcome = ask_each(&ticket, cluster.reach.values(), &request(config, ticket.secret)?).await?;
+    if let Some(single_node) = single_node {
+        println!("{}.", single_node.move_aside()?);
+    }
     save_membership(config, &welcome)?;
     Ok(welcome.stores.into_iter().filter_map(|store| store.site).collect())
 }
@@ -187,20 +187,6 @@ pub(crate) fn save_membership(config: &Config, welcome: &Welcome) -> anyhow::Res
         DataDirectory::new(welcome.shards, Some(member)).write(data)?;
     }
     Ok(())
-}
-
-fn check_empty(data: &Path) -> anyhow::Result<()> {
-    let place = data.display();
-    match DataDirectory::read(data)? {
-        None => Ok(()),
-        Some(DataDirectory { member: Some(member), .. }) => {
-            bail!("{place}: node {} is a member of a cluster already; nothing was changed", member.node)
-        }
-        Some(DataDirectory { member: None, .. }) => bail!(
-            "{place}: it contains the mail of a single node, which cannot join another cluster: export its accounts, and join \
-             with an empty data_directory"
-        ),
-    }
 }
 
 /// Sends the join request to one store after the other until one responds: first to the addresses in the configuration, then to

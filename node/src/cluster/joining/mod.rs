@@ -4,4 +4,5 @@ pub(crate) mod authority;
 pub(crate) mod enrolment;
 pub(crate) mod join;
 pub(crate) mod renewal;
+pub(super) mod single_node;
 mod two_sites;

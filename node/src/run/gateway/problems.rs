@@ -1,9 +1,10 @@
 //! Adds the problems that only a gateway knows to its status: filters, hidden client addresses, and DNS records of domains.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
-use securanet_admin::{Node, NodeStatus, ScrubReport};
+use ipnet::IpNet;
+use securanet_admin::{GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
@@ -18,8 +19,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::inspection::Defence;
 use crate::{
-    config::{Config, inspection::gateway_names},
-    status::domain_check::{self, PublishedKey},
+    config::Config,
+    status::{
+        domain_check::{self, Egress, PublishedKey},
+        gateway_profile,
+    },
 };
 
 /// Time for the DNS records of all domains. Those that need longer are found by a later request, from the resolver's cache.
@@ -46,31 +50,13 @@ pub(crate) struct WithGateway {
     node: Arc<dyn Node>,
     defence: Defence,
     client: StoreClient,
-    /// `None` if this node does not deliver to other domains itself.
-    sender: Option<Sender>,
-}
-
-/// The names under which other servers see our mail.
-struct Sender {
-    /// The names of the gateways.
-    names: Vec<DomainName>,
-    /// The name in EHLO.
-    helo: String,
+    /// `None` if this node does not deliver.
+    sender: Option<GatewayProfile>,
 }
 
 impl WithGateway {
     pub(crate) fn new(node: Arc<dyn Node>, defence: Defence, config: &Config, client: StoreClient) -> Self {
-        let delivery = &config.delivery;
-        let mut smarthosts =
-            delivery.routing.routes.iter().filter(|route| !route.hosts.is_empty() && route.senders.is_empty());
-        let is_direct =
-            delivery.enabled && !smarthosts.any(|route| route.recipient_domains.iter().any(|name| name == "*"));
-        Self {
-            node,
-            defence,
-            client,
-            sender: is_direct.then(|| Sender { names: gateway_names(config), helo: delivery.client.helo_name.clone() }),
-        }
+        Self { node, defence, client, sender: config.delivery.enabled.then(|| gateway_profile::of(config)) }
     }
 
     async fn domain_problems(&self) -> Vec<String> {
@@ -91,16 +77,17 @@ impl WithGateway {
     }
 
     async fn domain_problem(&self, domain: &str) -> Option<String> {
-        let Sender { names, helo } = self.sender.as_ref()?;
+        let sender = self.sender.as_ref()?;
+        // A smarthost of which nothing is configured may sign the mail and replace its sender.
+        let mut egress = Egress::configured(sender).ok().filter(|egress| egress.unknown_route.is_none())?;
         let dns = &self.defence.dns;
         let keys = self.client.read_nearby(queries::dkim_keys(DomainName::parse(domain).ok()?)).await.ok()?;
         let keys: Vec<_> = keys.iter().filter_map(published).collect();
-        let mut addresses = domain_check::addresses_of(names, dns).await.unwrap_or_default();
-        // Behind NAT the public address is not known here.
-        addresses.retain(|address| {
-            !matches!(address, IpAddr::V4(address) if address.is_private()) && !address.is_loopback()
-        });
-        let findings = domain_check::findings(dns, domain, &keys, &addresses, helo).await;
+        if domain_check::needs_assumption(sender) {
+            let addresses = domain_check::assumed_addresses(sender, dns).await.unwrap_or_default();
+            egress.networks.extend(addresses.into_iter().filter(gateway_profile::is_public).map(IpNet::from));
+        }
+        let findings = domain_check::findings(dns, domain, &keys, &egress).await;
         let failed: Vec<_> =
             findings.into_iter().filter(|(_, one)| matches!(one, Finding::Problem(_))).map(|(what, _)| what).collect();
         (!failed.is_empty()).then(|| {
@@ -142,6 +129,10 @@ impl Node for WithGateway {
 
     fn metrics(&self) -> String {
         self.node.metrics()
+    }
+
+    fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
+        self.node.gateways()
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -4,6 +4,7 @@
 //! precedence, because only the leader knows which members respond and how far they lag. Gateways send no reports: a gateway
 //! counts as alive while it has a watch stream at any store.
 
+mod gateways;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -13,7 +14,7 @@ use securanet_admin::{ClusterNode, OutboundStatus, ReplicaStatus, ShardStatus, S
 use securanet_gateway::model::{
     GroupId, NodeName, ReplicaId, UnixMillis,
     level::Levels,
-    lifecycle::Lifecycle,
+    lifecycle::{Lifecycle, STOP_PERMIT_MILLIS},
     limits::COMMIT_TIMEOUT_MILLIS,
     nodes::{Node, NodeState},
     outbound::OutboundDepth,
@@ -21,6 +22,7 @@ use securanet_gateway::model::{
 };
 use securanet_raft::{describe_clock_offset, is_wrong_clock, placement::NEAR_ENTRIES};
 
+pub(crate) use self::gateways::Gateways;
 use super::{
     report::{due_seconds, seconds_since},
     survival::{Survival, Voters, survival},
@@ -42,6 +44,7 @@ pub(crate) struct Overview {
     pub(crate) nodes: Vec<ClusterNode>,
     pub(crate) survives: Survives,
     pub(crate) groups: Vec<ShardStatus>,
+    pub(crate) gateways: Gateways,
     /// Problems that an operator must know of, worst first.
     pub(crate) problems: Vec<String>,
 }
@@ -53,8 +56,10 @@ impl Overview {
         let sites = nodes.iter().map(|node| (node.facts.name.to_string(), node.facts.site.to_string())).collect();
         let voters: Vec<Voters> = reported.groups.values().map(|group| reported.voters(group)).collect();
         let groups = reported.groups.values().map(|group| reported.shard(group)).collect();
+        let gateways = Gateways::of(&reported, nodes);
         Self {
-            problems: reported.problems(nodes, lifecycle),
+            problems: gateways.problem().into_iter().chain(reported.problems(nodes, lifecycle)).collect(),
+            gateways,
             nodes: nodes.iter().map(|node| reported.line(node)).collect(),
             survives: survives(survival(&voters, &sites)),
             groups,
@@ -295,12 +300,19 @@ impl<'r> Reported<'r> {
     }
 }
 
-/// The remedy for a store that took the permit to stop and is not back; empty for other stores.
+/// What is known of a store that took the permit to stop and is not back; empty for other stores. Its removal cannot be
+/// undone, so that is not suggested while a restart may be in progress.
 fn not_drained(name: &str, lifecycle: &Lifecycle) -> String {
     let stopped = lifecycle.stopped.iter().find(|(store, _)| store.as_str() == name);
     stopped.map_or_else(String::new, |(_, since)| {
         let seconds = seconds_since(*since);
-        format!(": it stopped {seconds} s ago without a drain; unless it is restarting, run `securanet node remove {name} --force`")
+        if seconds < STOP_PERMIT_MILLIS / 1000 {
+            return format!(": it stopped {seconds} s ago without a drain and is probably restarting");
+        }
+        format!(
+            ": it stopped {} min ago without a drain; start it, or if it is gone for good, run `securanet node remove {name} --force`",
+            seconds / 60
+        )
     })
 }
 
@@ -328,7 +340,8 @@ fn replica_problems(node: &str, group: &GroupReport) -> impl Iterator<Item = Str
     let problem = if let Some(why) = &group.stopped {
         Some(format!("group {id} has stopped on node {node}: {why}"))
     } else if group.is_missing_blobs {
-        let blobs = group.missing_blobs;
+        // They are counted some time after the snapshot is installed.
+        let blobs = if group.missing_blobs == 0 { "some".to_owned() } else { group.missing_blobs.to_string() };
         Some(format!("group {id} is missing {blobs} message parts on node {node}: fetching them from other nodes"))
     } else if !group.replayed && group.leader.is_some() {
         Some(format!("group {id} is still replaying its log on node {node}"))

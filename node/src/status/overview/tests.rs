@@ -161,6 +161,71 @@ fn gateway_without_watch_stream_does_not_respond() {
     assert_eq!(overview(&reports, "a", &nodes), (None, vec![]), "a removed gateway is not expected to respond");
 }
 
+/// Three nodes that are only stores, and a short-lived gateway `g` at site `a`.
+fn stores_and_gateway() -> (Vec<Node>, Lifecycle) {
+    let mut nodes = nodes();
+    let mut gateway = nodes[0].clone();
+    (gateway.facts.name, gateway.facts.store, gateway.replica) = ("g".parse().unwrap(), false, None);
+    nodes.iter_mut().for_each(|node| node.facts.gateway = false);
+    let lifecycle = Lifecycle { short_lived: [gateway.facts.name.clone()].into(), ..Lifecycle::default() };
+    nodes.push(gateway);
+    (nodes, lifecycle)
+}
+
+#[test]
+fn cluster_without_running_gateway_has_a_problem() {
+    let (nodes, lifecycle) = stores_and_gateway();
+    let mut reports = reports();
+    // A gateway that was killed is still listed; one that has stopped is not.
+    for listed in [&nodes[..], &nodes[..3]] {
+        let overview = Overview::of(Some("a"), &reports, listed, &lifecycle);
+        assert_eq!((overview.gateways.total, overview.problems.len()), (Some(0), 1), "{:?}", overview.problems);
+        assert!(overview.problems[0].starts_with("no gateway is connected"), "{:?}", overview.problems);
+        assert_eq!(Overview::of(Some("g"), &reports, listed, &lifecycle).gateways.total, Some(1));
+    }
+    reports.get_mut("b").unwrap().as_mut().unwrap().watchers = Some(["g".parse().unwrap()].into());
+    for listed in [&nodes[..], &nodes[..3]] {
+        let overview = Overview::of(Some("a"), &reports, listed, &lifecycle);
+        assert_eq!((overview.gateways.total, overview.problems), (Some(1), vec![]));
+    }
+    let by_site = Overview::of(Some("a"), &reports, &nodes, &lifecycle).gateways.by_site;
+    assert_eq!(by_site.into_values().collect::<Vec<_>>(), [1, 0, 0]);
+}
+
+#[test]
+fn gateways_are_not_reported_as_down_without_evidence() {
+    let (nodes, lifecycle) = stores_and_gateway();
+    let mut reports = reports();
+    assert_eq!(Overview::of(Some("a"), &reports, &[], &lifecycle).gateways.total, None, "a single node");
+    reports.get_mut("b").unwrap().as_mut().unwrap().watchers = None;
+    assert_eq!(Overview::of(Some("a"), &reports, &nodes, &lifecycle).gateways.total, Some(1), "an older store");
+}
+
+#[test]
+fn gateway_in_a_store_runs_while_that_store_responds() {
+    let lost = with(|reports| {
+        reports.insert("c".to_owned(), None);
+        *group_of(reports, "a", 0) = group(1, 0, Some(0), [0, 0, 6_000]);
+        *group_of(reports, "b", 1) = group(2, 1, Some(1), [0, 0, 6_000]);
+    });
+    assert_eq!((with(|_| {}).gateways.total, lost.gateways.total), (Some(3), Some(2)));
+}
+
+#[test]
+fn removal_of_a_stopped_store_is_suggested_only_after_the_time_of_a_restart() {
+    let problem = |stopped_millis: u64| {
+        let mut reports = reports();
+        reports.insert("c".to_owned(), None);
+        let since = securanet_gateway::clock::now().minus_millis(stopped_millis);
+        let lifecycle = Lifecycle { stopped: [("c".parse().unwrap(), since)].into(), ..Lifecycle::default() };
+        Overview::of(Some("a"), &reports, &nodes(), &lifecycle).problems.remove(0)
+    };
+    let restarting = problem(20_000);
+    assert!(restarting.ends_with("is probably restarting") && !restarting.contains("remove"), "{restarting}");
+    let gone = problem(STOP_PERMIT_MILLIS);
+    assert!(gone.contains("stopped 10 min ago") && gone.ends_with("`securanet node remove c --force`"), "{gone}");
+}
+
 #[test]
 fn node_silent_to_one_leader_does_not_respond() {
     let lost = with(|reports| *group_of(reports, "b", 1) = group(2, 1, Some(1), [0, 0, 6_000]));
@@ -197,7 +262,7 @@ fn wrong_clock_is_reported_once_beside_other_problems() {
     assert_eq!(
         wrong.problems,
         [
-            "group 1 is missing 0 message parts on node b: fetching them from other nodes",
+            "group 1 is missing some message parts on node b: fetching them from other nodes",
             "group 1 accepts no changes from node b: its clock is 600 s behind; set the clock",
             "node b: its clock is 600.1 s behind the other nodes' clocks: it cannot lead a group; set the clock"
         ]

@@ -5,7 +5,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use securanet_gateway::model::level::Level;
+use bytes::Bytes;
+use securanet_gateway::{model::level::Level, store::remote::PROFILE_KEY};
 use securanet_wire::link::{NodeName, PeerInfo, level_of};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Status};
@@ -31,6 +32,8 @@ struct Share {
     watches: Arc<Semaphore>,
     /// The newest level that the node supported when it last opened a watch stream.
     level: Mutex<Level>,
+    /// The profile that it sent then.
+    profile: Mutex<Option<Bytes>>,
 }
 
 /// A permit for one request, until it is dropped.
@@ -57,6 +60,8 @@ impl Admission {
     pub(crate) fn watch<T>(&self, request: &Request<T>) -> Result<Admitted, Status> {
         let admitted = self.admit(request, |share| &share.watches, "watches")?;
         *admitted.share.level.lock().unwrap_or_else(PoisonError::into_inner) = level_of(request);
+        let profile = request.metadata().get_bin(PROFILE_KEY).and_then(|profile| profile.to_bytes().ok());
+        *admitted.share.profile.lock().unwrap_or_else(PoisonError::into_inner) = profile;
         Ok(admitted)
     }
 
@@ -69,6 +74,16 @@ impl Admission {
             Some(level)
         };
         shares.iter().filter_map(|(node, share)| Some((node.clone(), level(share)?))).collect()
+    }
+
+    /// The profiles of the gateways that have a watch stream.
+    pub(crate) fn profiles(&self) -> BTreeMap<NodeName, Bytes> {
+        let shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let profile = |share: &Weak<Share>| {
+            let share = share.upgrade().filter(|share| share.watches.available_permits() < WATCHES_MAX)?;
+            share.profile.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        };
+        shares.iter().filter_map(|(node, share)| Some((node.clone(), profile(share)?))).collect()
     }
 
     fn admit<T>(
@@ -102,6 +117,7 @@ impl Admission {
             content: Arc::new(Semaphore::new(CONTENT_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             level: Mutex::default(),
+            profile: Mutex::default(),
         });
         shares.insert(node.clone(), Arc::downgrade(&share));
         share

@@ -48,7 +48,7 @@ const fn senders_of_command(command: &Command) -> Senders<'_> {
             QueueCommand::Settle { .. } => Senders::Stores,
         },
         Command::RaiseLevel(_) => Senders::Stores,
-        Command::Recover(_) => Senders::NoNode,
+        Command::Recover(_) | Command::RecoverByClock(..) => Senders::NoNode,
     }
 }
 
@@ -71,6 +71,7 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         | C::DeleteAlias { .. }
         | C::PutList(_)
         | C::PutListAnywhere(_)
+        | C::SetListMember { .. }
         | C::DeleteList { .. }
         | C::SetPolicy { .. }
         | C::GrantSending(_)
@@ -285,6 +286,8 @@ mod tests {
         }
         let recover = [Command::Recover(Recover::Queues { shards: 1 })];
         assert!(sender("a", true).refuse(&recover).is_some(), "only a recovery writes it to the log");
+        let by_clock = [Command::RecoverByClock(securanet_gateway::clock::now(), Recover::Queues { shards: 1 })];
+        assert!(sender("a", true).refuse(&by_clock).is_some());
     }
 
     #[test]

@@ -135,7 +135,10 @@ impl<'t> Copier<'t> {
         let own = |special: securanet_gateway::model::SpecialUse| {
             self.target.special_use(special.attribute()).unwrap_or(special.default_name()).to_owned()
         };
-        let planned = plan(&hierarchy, own, &mut notes);
+        let mut planned = plan(&hierarchy, own, &mut notes);
+        for folder in &mut planned {
+            folder.mailbox = self.target.place(std::mem::take(&mut folder.mailbox));
+        }
         let mut total = 0;
         for folder in &planned {
             total += self.session().await?.count(&folder.raw).await?;

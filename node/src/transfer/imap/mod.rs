@@ -15,6 +15,8 @@ mod session;
 mod tests;
 mod value;
 
+use std::path::Path;
+
 use anyhow::anyhow;
 
 use self::{
@@ -31,7 +33,15 @@ pub(super) async fn import(address: &str, host: &str, options: &ImapServer, targ
     let user = options.user.as_deref().unwrap_or(address);
     let secret = read_secret(options, user, host)?;
     let login = Login::new(host, options, address, secret)?;
-    let journal = Journal::open(&state::file("imap", &format!("{address}\0{host}\0{}", login.user))?)?;
+    let prefix = target.prefix().map(|prefix| format!("\0{}", prefix.as_str())).unwrap_or_default();
+    let journal = match state::file("imap", &format!("{address}\0{host}\0{}{prefix}", login.user)) {
+        Ok(path) => Journal::open(&path)?,
+        Err(error) => {
+            let cost = "a repeated import fetches all messages again, and copies no changed flags";
+            target.summary.notes.push(format!("no journal is kept, so {cost}: {error:#}"));
+            Journal::open(Path::new("/dev/null"))?
+        }
+    };
     // The first failure is most often a wrong argument, so there are no more attempts.
     let session = Session::open(&login).await.map_err(|error| match error {
         LoginError::Temporary(why) => anyhow!("{why}"),

@@ -8,6 +8,15 @@ use std::{
     path::Path,
 };
 
+/// A file in a folder.
+pub(crate) const DOVECOT_KEYWORDS: &str = "dovecot-keywords";
+/// A directory in a folder.
+pub(crate) const COURIER_KEYWORDS: &str = "courierimapkeywords";
+/// A file on the top level.
+pub(crate) const DOVECOT_SUBSCRIPTIONS: &str = "subscriptions";
+/// A file on the top level.
+pub(crate) const COURIER_SUBSCRIPTIONS: &str = "courierimapsubscribed";
+
 /// Dovecot stores keywords as the letters `a` to `z` in file names.
 pub(super) const LETTERS: usize = 26;
 
@@ -27,23 +36,30 @@ pub(crate) struct Keywords {
 impl Keywords {
     /// Reads `dovecot-keywords` and `courierimapkeywords`.
     pub(crate) fn of(folder: &Path) -> Self {
-        let letters = read(folder, "dovecot-keywords").map(|text| dovecot_keywords(&text)).unwrap_or_default();
-        let directory = folder.join("courierimapkeywords");
-        let mut files = read(&directory, ":list").map(|text| courier_keywords(&text)).unwrap_or_default();
-        let mut updates: Vec<String> = fs::read_dir(&directory)
-            .into_iter()
-            .flatten()
-            .filter_map(|entry| Some(entry.ok()?.file_name().to_string_lossy().into_owned()))
-            .filter(|name| name != ":list")
-            .collect();
+        let mut keywords = Self::default();
+        keywords.set_dovecot(&read(folder, DOVECOT_KEYWORDS).unwrap_or_default());
+        let directory = folder.join(COURIER_KEYWORDS);
+        let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
+        let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        keywords.set_courier(names.filter_map(|name| read(&directory, &name).map(|text| (name, text))).collect());
+        keywords
+    }
+
+    /// Takes the content of `dovecot-keywords`.
+    pub(crate) fn set_dovecot(&mut self, text: &str) {
+        self.letters = dovecot_keywords(text);
+    }
+
+    /// Takes the names and contents of all files in `courierimapkeywords`.
+    pub(crate) fn set_courier(&mut self, files: Vec<(String, String)>) {
+        let (list, mut updates): (Vec<_>, Vec<_>) = files.into_iter().partition(|(name, _)| name == ":list");
+        self.files = list.last().map(|(_, text)| courier_keywords(text)).unwrap_or_default();
         // `.NUMBER.FILE` is older than a higher number, and a plain `FILE` is the newest.
-        updates.sort_by_key(|name| update(name).1);
-        for name in updates {
-            let Some(text) = read(&directory, &name) else { continue };
+        updates.sort_by_key(|(name, _)| update(name).1);
+        for (name, text) in updates {
             let keywords = text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
-            files.insert(update(&name).0.to_owned(), keywords);
+            self.files.insert(update(&name).0.to_owned(), keywords);
         }
-        Self { letters, files }
     }
 
     /// The keywords of a message, by its file name without flags and its flags.
@@ -137,12 +153,12 @@ pub(crate) struct Subscriptions(HashSet<Vec<String>>);
 impl Subscriptions {
     /// Reads the subscriptions from `subscriptions` (Dovecot) or `courierimapsubscribed`; none if neither exists.
     pub(super) fn of(maildir: &Path) -> Option<Self> {
-        let text = read(maildir, "subscriptions").or_else(|| read(maildir, "courierimapsubscribed"))?;
+        let text = read(maildir, DOVECOT_SUBSCRIPTIONS).or_else(|| read(maildir, COURIER_SUBSCRIPTIONS))?;
         Some(Self::parse(&text))
     }
 
     /// One name in each line, its levels separated by tabs after the line `V 2`, otherwise by `.` or `/`.
-    fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let (text, separators) = match text.strip_prefix("V\t2\n") {
             Some(rest) => (rest, &['\t'][..]),
             None => (text, &['.', '/'][..]),
@@ -152,7 +168,7 @@ impl Subscriptions {
     }
 
     /// Whether a folder is subscribed, by the levels of its name as the file system has them.
-    pub(super) fn contains(&self, levels: &[String]) -> bool {
+    pub(crate) fn contains(&self, levels: &[String]) -> bool {
         // Courier's names begin with INBOX.
         let below_inbox = [&["INBOX".to_owned()], levels].concat();
         self.0.contains(levels) || self.0.contains(&below_inbox)

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 use serde::{Deserialize, Serialize};
 
 /// In the directory of a folder.
-const FILE: &str = "securanet-messages.json";
+pub(crate) const FILE: &str = "securanet-messages.json";
 
 /// More about one message.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ impl Extras {
     }
 
     /// More about a message.
-    pub(super) fn get(&self, name: &str) -> Option<&Extra> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Extra> {
         self.0.get(name)
     }
 
@@ -48,12 +48,17 @@ impl Extras {
     /// I/O errors.
     pub(crate) fn save(&self, folder: &Path) -> io::Result<()> {
         let file = folder.join(FILE);
-        if self.0.is_empty() {
-            return match fs::remove_file(file) {
+        match self.text()? {
+            Some(text) => fs::write(file, text),
+            None => match fs::remove_file(file) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => Ok(()),
-            };
+            },
         }
-        fs::write(file, serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    /// The content of the file; none if it would be empty.
+    pub(crate) fn text(&self) -> io::Result<Option<String>> {
+        Ok(if self.0.is_empty() { None } else { Some(serde_json::to_string_pretty(self)? + "\n") })
     }
 }

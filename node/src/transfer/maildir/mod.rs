@@ -12,15 +12,18 @@ use std::{
 };
 
 pub(crate) use self::{
-    control::{Keywords, Subscriptions, without_flags},
-    extras::{Extra, Extras},
+    control::{
+        COURIER_KEYWORDS, COURIER_SUBSCRIPTIONS, DOVECOT_KEYWORDS, DOVECOT_SUBSCRIPTIONS, Keywords, Subscriptions,
+        without_flags,
+    },
+    extras::{Extra, Extras, FILE as EXTRAS},
 };
 use super::folder_names::{Names, earlier_levels};
 
 /// Levels of nested folders that are searched.
 const DEPTH_MAX: usize = 16;
 /// Directories of a Maildir that are no folders.
-const NO_FOLDERS: [&str; 5] = ["cur", "new", "tmp", "courierimapkeywords", "courierimaphieracl"];
+pub(super) const NO_FOLDERS: [&str; 5] = ["cur", "new", "tmp", COURIER_KEYWORDS, "courierimaphieracl"];
 
 /// A folder of a Maildir.
 pub(crate) struct Folder {
@@ -87,7 +90,7 @@ fn find(directory: &Path, above: &[String], found: &mut Vec<(PathBuf, Vec<String
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let path = entry.path();
-        let name = unicode(&entry.file_name());
+        let name = unicode(entry.file_name().as_encoded_bytes());
         if NO_FOLDERS.contains(&name.as_str()) || !path.is_dir() {
             continue;
         }
@@ -110,9 +113,8 @@ fn find(directory: &Path, above: &[String], found: &mut Vec<(PathBuf, Vec<String
 }
 
 /// A file name as text; one that is not UTF-8 is taken as ISO 8859-1.
-fn unicode(name: &std::ffi::OsStr) -> String {
-    let latin = || name.as_encoded_bytes().iter().copied().map(char::from).collect();
-    name.to_str().map_or_else(latin, str::to_owned)
+pub(super) fn unicode(name: &[u8]) -> String {
+    str::from_utf8(name).map_or_else(|_| name.iter().copied().map(char::from).collect(), str::to_owned)
 }
 
 impl Folder {
@@ -148,21 +150,26 @@ impl Folder {
 }
 
 fn message(entry: &fs::DirEntry, keywords: &Keywords) -> io::Result<Option<Source>> {
-    let file = unicode(&entry.file_name());
-    let (name, letters) = without_flags(&file);
+    let file = unicode(entry.file_name().as_encoded_bytes());
     let received = match fs::metadata(entry.path()) {
         Ok(metadata) => metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default(),
         // A mail server has moved or deleted it.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let system = letters.chars().filter_map(imap_flag).map(str::to_owned);
     Ok(Some(Source {
-        name: name.to_owned(),
-        flags: system.chain(keywords.of_message(name, letters).map(str::to_owned)).collect(),
+        name: without_flags(&file).0.to_owned(),
+        flags: imap_flags(&file, keywords),
         received_unix_millis: u64::try_from(received.as_millis()).ok(),
         path: entry.path(),
     }))
+}
+
+/// Flags and keywords of the message with this file name, as IMAP writes them.
+pub(super) fn imap_flags(file: &str, keywords: &Keywords) -> Vec<String> {
+    let (name, letters) = without_flags(file);
+    let system = letters.chars().filter_map(imap_flag).map(str::to_owned);
+    system.chain(keywords.of_message(name, letters).map(str::to_owned)).collect()
 }
 
 /// A sort key that compares numbers by value, so that `5.10.securanet` is after `5.9.securanet`.

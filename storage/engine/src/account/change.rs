@@ -106,12 +106,20 @@ impl<'c, 'b> Change<'c, 'b> {
         EmailId::new(self.row.last_email)
     }
 
+    /// Seconds fit into 32 bits until 2106. From 2097 on, UIDVALIDITY only counts up.
+    const CLOCK_SECONDS_MAX: u32 = 0xf000_0000;
+
+    /// Skips one UIDVALIDITY for each of these seconds. An account that has created many mailboxes is ahead of the clock, and
+    /// would otherwise get the same values each time that it is restored.
+    pub(super) fn skip_uid_validities(&mut self, seconds: u32) {
+        let last = self.row.last_uid_validity;
+        self.row.last_uid_validity = last.saturating_add(seconds).min(Self::CLOCK_SECONDS_MAX).max(last);
+    }
+
     /// A UIDVALIDITY higher than all previous ones of the account. It follows the clock where possible, so that the
     /// values of a restored or recreated account are higher than its earlier ones (promise P3).
     pub(super) fn next_uid_validity(&mut self) -> Step<UidValidity> {
-        // Seconds fit into 32 bits until 2106. From 2097 on, the value only counts up.
-        const CLOCK_MAX: u64 = 0xf000_0000;
-        let clock = u32::try_from(self.stamp.seconds().min(CLOCK_MAX)).unwrap_or_default();
+        let clock = u32::try_from(self.stamp.seconds()).unwrap_or(u32::MAX).min(Self::CLOCK_SECONDS_MAX);
         self.row.last_uid_validity = following(self.row.last_uid_validity)?.max(clock);
         Ok(UidValidity::new(self.row.last_uid_validity))
     }

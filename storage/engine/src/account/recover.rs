@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     EngineError,
-    counter_jump::{JUMP, JUMP_SMALL},
+    counter_jump::Jump,
     keys::{Space, Table},
     tx::{ReadView, Tx},
 };
@@ -27,6 +27,7 @@ use crate::{
 pub(crate) fn recover(
     tx: &mut Tx<'_>,
     stamp: UnixMillis,
+    jump: Jump,
     (first, last): (AccountId, AccountId),
 ) -> Result<u64, EngineError> {
     let mut accounts = Vec::new();
@@ -36,7 +37,7 @@ pub(crate) fn recover(
     })?;
     let mut mailboxes = 0;
     for (account, row) in accounts {
-        mailboxes += match recover_one(tx, stamp, account, row) {
+        mailboxes += match recover_one(tx, stamp, jump, account, row) {
             Ok(mailboxes) => mailboxes,
             Err(Stop::Engine(error)) => return Err(error),
             Err(Stop::Refused(refusal)) => {
@@ -62,7 +63,7 @@ fn range(space: Space, first: AccountId, last: Option<AccountId>) -> KeyRange {
     }
 }
 
-fn recover_one(tx: &mut Tx<'_>, stamp: UnixMillis, account: AccountId, row: AccountRow) -> Step<u64> {
+fn recover_one(tx: &mut Tx<'_>, stamp: UnixMillis, jump: Jump, account: AccountId, row: AccountRow) -> Step<u64> {
     let keys = AccountKeys::new(tx.view().space(), account);
     let mut rows: Vec<(MailboxId, MailboxRow)> = Vec::new();
     tx.view().visit_records(&keys.table(Table::Mailbox).range(), Direction::Forward, |mut fields, row| {
@@ -70,15 +71,16 @@ fn recover_one(tx: &mut Tx<'_>, stamp: UnixMillis, account: AccountId, row: Acco
         rows.push((MailboxId::new(fields.u32()?), row));
         Ok(std::ops::ControlFlow::Continue(()))
     })?;
-    crate::contacts::recover(tx, Some(account))?;
+    crate::contacts::recover(tx, jump, Some(account))?;
     let mut change = Change::begin(tx, stamp, keys, row);
     change.tx.delete_range(keys.changes_after(change.row.changes_floor));
     change.row.changes = 0;
-    change.row.changes_floor = ModSeq::new(change.modseq.get().saturating_add(JUMP));
+    change.row.changes_floor = ModSeq::new(jump.large(change.modseq.get()));
     change.modseq = change.row.changes_floor.next();
-    change.row.last_email = change.row.last_email.saturating_add(JUMP);
+    change.row.last_email = jump.large(change.row.last_email);
     let used_up = AccountRefusal::TooMany(u64::from(u32::MAX));
-    change.row.last_mailbox = change.row.last_mailbox.checked_add(JUMP_SMALL).ok_or(used_up)?;
+    change.row.last_mailbox = change.row.last_mailbox.checked_add(jump.small_distance()).ok_or(used_up)?;
+    change.skip_uid_validities(jump.age_seconds());
     let mailboxes = rows.len() as u64;
     for (mailbox, mut row) in rows {
         row.uid_validity = change.next_uid_validity()?;

@@ -15,7 +15,7 @@ use super::{
     Change, Step,
     rows::{BookRow, Keys, Kind, Totals},
 };
-use crate::{EngineError, account, counter_jump::JUMP, tx::Tx};
+use crate::{EngineError, account, counter_jump::Jump, tx::Tx};
 
 /// Refuses a name that cannot be a segment of a path or the name of a file.
 pub(super) fn check_name(name: &str) -> Result<(), BookRefusal> {
@@ -102,13 +102,13 @@ pub(super) fn delete(change: &mut Change<'_, '_>, name: &str) -> Step<BookReply>
 }
 
 /// After changes were lost: the counter jumps, and all readers begin anew. `None`: the company.
-pub(crate) fn recover(tx: &mut Tx<'_>, account: Option<AccountId>) -> Result<(), EngineError> {
+pub(crate) fn recover(tx: &mut Tx<'_>, jump: Jump, account: Option<AccountId>) -> Result<(), EngineError> {
     let keys = Keys::new(tx.view().space(), account);
     if crate::level::level(&tx.view())? < securanet_model::level::Level::CONTACTS {
         return Ok(());
     }
     let mut totals: Totals = tx.get_record(&keys.of(Kind::Totals))?.unwrap_or_default();
-    totals.last_change += JUMP;
+    totals.last_change = jump.large(totals.last_change);
     tx.put_record(keys.of(Kind::Totals), &totals);
     for mut row in keys.books(&tx.view())? {
         (row.book.last_change, row.book.horizon) = (totals.last_change, totals.last_change);

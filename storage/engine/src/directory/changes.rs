@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize};
 use super::{
     accounts,
     addresses::{self, AddressRow},
-    policies, source,
+    aliases, policies, source,
 };
 use crate::{
     EngineError, contacts,
-    counter_jump::JUMP,
+    counter_jump::Jump,
     keys::{Fields, Key, SPACE_BYTES, Table},
     level,
     tx::{ReadView, Savepoint, Tx},
@@ -87,11 +87,11 @@ pub(crate) fn follow_details(tx: &mut Tx<'_>, command: &BookCommand) -> Result<(
 }
 
 /// Invalidates all cursors: their readers may know changes that were lost.
-pub(super) fn recover(tx: &mut Tx<'_>) -> Result<(), EngineError> {
+pub(super) fn recover(tx: &mut Tx<'_>, jump: Jump) -> Result<(), EngineError> {
     if level::level(&tx.view())? < Level::CHANGES {
         return Ok(());
     }
-    let last = state(&tx.view())?.last + JUMP;
+    let last = jump.large(state(&tx.view())?.last);
     tx.delete_range(tx.key(Table::Changes).range());
     tx.put_record(tx.key(Table::Changes), &State { floor: last, last });
     Ok(())
@@ -208,15 +208,26 @@ fn entries_of(view: &ReadView<'_>, subject: Subject) -> Result<Vec<OwnedEntry>, 
         Subject::Address(address) => address,
         Subject::AppPasswords | Subject::Details => return Ok(Vec::new()),
     };
+    let target = aliases::get(view, &address)?.map(|alias| addresses::find(view, &alias.target)).transpose()?.flatten();
+    let mut entries = address_entries(view, address)?;
+    if let Some(target) = target.filter(|target| target.row != AddressRow::Alias) {
+        entries.extend(address_entries(view, target.address)?);
+    }
+    Ok(entries)
+}
+
+fn address_entries(view: &ReadView<'_>, address: Address) -> Result<Vec<OwnedEntry>, EngineError> {
     let row = addresses::exact(view, &address)?;
-    let is_own_list = row == Some(AddressRow::List) && source::managed_address(view, &address)?.is_none();
-    let list = is_own_list.then(|| LocalEntry {
-        address: address.clone(),
-        account: None,
-        display_name: String::new(),
-        aliases: Vec::new(),
-        details: None,
-    });
+    let mut list = None;
+    if row == Some(AddressRow::List) && source::managed_address(view, &address)?.is_none() {
+        list = Some(LocalEntry {
+            address: address.clone(),
+            account: None,
+            display_name: String::new(),
+            aliases: source::aliases_of(view, &address)?,
+            details: None,
+        });
+    }
     let mut entries = vec![(CardOwner::List(address), list)];
     if let Some(AddressRow::Account(id)) = row {
         entries.push(account_entry(view, id)?);
@@ -227,10 +238,10 @@ fn entries_of(view: &ReadView<'_>, subject: Subject) -> Result<Vec<OwnedEntry>, 
 fn account_entry(view: &ReadView<'_>, id: AccountId) -> Result<OwnedEntry, EngineError> {
     let entry = match accounts::get(view, id)? {
         Some(account) if source::managed_address(view, &account.address)?.is_none() => Some(LocalEntry {
+            aliases: source::aliases_of(view, &account.address)?,
             address: account.address,
             account: Some(id),
             display_name: account.display_name,
-            aliases: Vec::new(),
             details: contacts::details(view, id)?,
         }),
         Some(_) | None => None,

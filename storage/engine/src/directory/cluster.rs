@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Failure, Outcome};
 use crate::{
     EngineError,
-    counter_jump::{JUMP, JUMP_SMALL},
+    counter_jump::Jump,
     keys::Table,
     tx::{ReadView, Tx},
 };
@@ -67,10 +67,10 @@ pub(super) fn next_account(tx: &mut Tx<'_>) -> Result<u64, Failure> {
 }
 
 /// Makes the counters jump, because ids assigned in the lost tail of the log are not known here.
-pub(super) fn jump(tx: &mut Tx<'_>) -> Result<(), EngineError> {
+pub(super) fn jump(tx: &mut Tx<'_>, jump: Jump) -> Result<(), EngineError> {
     let key = tx.key(Table::DirectoryCounters);
     let Some(Counters { domain, account }) = tx.get_record(&key)? else { return Ok(()) };
-    let counters = Counters { domain: domain.saturating_add(JUMP_SMALL), account: account.saturating_add(JUMP) };
+    let counters = Counters { domain: domain.saturating_add(jump.small_distance()), account: jump.large(account) };
     tx.put_record(key, &counters);
     Ok(())
 }

@@ -48,6 +48,25 @@ pub(super) fn put(tx: &mut Tx<'_>, wanted: &List, allowed: AllowedTargets) -> Ou
     Ok(DirectoryReply::Done)
 }
 
+/// Adds or removes one member. A removal checks no other member, so it also repairs a list that exceeds a limit.
+pub(super) fn set_member(tx: &mut Tx<'_>, address: &Address, member: &Address, is_member: bool) -> Outcome {
+    let Some(mut list) = get(&tx.view(), address)? else {
+        return Err(DirectoryRefusal::NotFound(format!("list {address}")).into());
+    };
+    match (list.members.contains(member), is_member) {
+        (true, true) => Ok(DirectoryReply::Done),
+        (false, true) => {
+            list.members.push(member.clone());
+            put(tx, &list, AllowedTargets::Any)
+        }
+        (true, false) => {
+            remove_member(tx, &list.address, member)?;
+            Ok(DirectoryReply::Done)
+        }
+        (false, false) => Err(DirectoryRefusal::NotFound(format!("member {member} of list {address}")).into()),
+    }
+}
+
 pub(super) fn delete(tx: &mut Tx<'_>, address: &Address) -> Outcome {
     let Some(list) = get(&tx.view(), address)? else {
         return Err(DirectoryRefusal::NotFound(format!("list {address}")).into());

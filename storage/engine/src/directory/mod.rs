@@ -47,6 +47,7 @@ use securanet_model::{
 use self::addresses::AllowedTargets;
 use crate::{
     EngineError,
+    counter_jump::Jump,
     keys::Table,
     tx::{ReadView, Tx},
 };
@@ -145,6 +146,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::DeleteAlias { address } => aliases::delete(tx, address),
         C::PutList(list) => lists::put(tx, list, AllowedTargets::Local),
         C::PutListAnywhere(list) => lists::put(tx, list, AllowedTargets::Any),
+        C::SetListMember { list, member, is_member } => lists::set_member(tx, list, member, *is_member),
         C::DeleteList { address } => lists::delete(tx, address),
         C::SetPolicy { key, scope, value } => policies::set(tx, key, *scope, value.as_deref()),
         C::GrantSending(grant) => grants::add(tx, grant),
@@ -185,10 +187,10 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
 }
 
 /// Recovers the directory group from one replica: counters jump, and the lost nodes are removed.
-pub(crate) fn recover(tx: &mut Tx<'_>, lost: &[NodeName]) -> Result<(), EngineError> {
-    cluster::jump(tx)?;
-    nodes::jump(tx)?;
-    changes::recover(tx)?;
+pub(crate) fn recover(tx: &mut Tx<'_>, jump: Jump, lost: &[NodeName]) -> Result<(), EngineError> {
+    cluster::jump(tx, jump)?;
+    nodes::jump(tx, jump)?;
+    changes::recover(tx, jump)?;
     lost.iter().try_for_each(|name| nodes::remove_lost(tx, name))?;
     tx.touch(Topic::Directory);
     Ok(())

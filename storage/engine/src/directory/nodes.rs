@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{Failure, Outcome};
 use crate::{
     EngineError,
-    counter_jump::JUMP_SMALL,
+    counter_jump::Jump,
     keys::{Key, Table},
     tx::{ReadView, Tx},
 };
@@ -175,10 +175,10 @@ pub(super) fn set_state(tx: &mut Tx<'_>, name: &NodeName, state: NodeState) -> O
 }
 
 /// Makes the counter jump, because replica ids assigned in the lost tail of the log are not known here.
-pub(super) fn jump(tx: &mut Tx<'_>) -> Result<(), EngineError> {
+pub(super) fn jump(tx: &mut Tx<'_>, jump: Jump) -> Result<(), EngineError> {
     let key = tx.key(Table::NodeCounters);
     if let Some(Counters { replica }) = tx.get_record(&key)? {
-        tx.put_record(key, &Counters { replica: replica.saturating_add(JUMP_SMALL.into()) });
+        tx.put_record(key, &Counters { replica: replica.saturating_add(jump.small_distance().into()) });
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ mod forwarding;
 mod grants;
 mod invariants;
 mod lifecycle;
+mod list_members;
 mod listings;
 mod nodes;
 mod policies;

@@ -158,3 +158,41 @@ fn recovery_of_another_kind_of_group_is_refused() {
     let mut directory = Group::new(0);
     assert_eq!(directory.run(Command::Recover(Recover::Queues { shards: 1 })), Reply::WrongGroup);
 }
+
+/// Recovers a group so many seconds after its last entry.
+fn recover_after(group: &mut Group, seconds: u64, recover: Recover) {
+    let copied = group.clock;
+    group.clock = copied.plus_millis(seconds * 1000);
+    let reply = group.run(Command::RecoverByClock(copied, recover));
+    assert!(matches!(reply, Reply::Recovered { .. }), "{reply:?}");
+}
+
+#[test]
+fn later_recovery_of_the_same_copy_assigns_greater_numbers() {
+    let numbers_after = |seconds| {
+        let mut shard = Group::new(1);
+        // Its UIDVALIDITYs are ahead of the clock.
+        provision(&mut shard, 1);
+        for number in 0..100 {
+            created(&mut shard, 1, &format!("old {number}"));
+        }
+        recover_after(&mut shard, seconds, Recover::Accounts { first: AccountId::new(1), last: AccountId::new(1) });
+        recover_after(&mut shard, 0, Recover::Queues { shards: 2 });
+        let mailbox = created(&mut shard, 1, "new");
+        let all = mailboxes(&shard, 1);
+        let new = all.iter().find(|info| info.id == mailbox).unwrap();
+        shard.run(fan_out(&[2]));
+        let pending = shard.query(&Query::Queue(QueueQuery::Pending { rows_max: 1 }));
+        let Answer::Queue(QueueAnswer::Pending(pending)) = pending else { panic!("{pending:?}") };
+        assert_eq!(shard.truth(), shard.replayed().truth());
+        [
+            ("UIDVALIDITY", u64::from(all[0].uid_validity.get()), 1),
+            ("mailbox id", u64::from(mailbox.get()), 1),
+            ("mod-sequence", new.highest_modseq.get(), 100_000),
+            ("delivery key", pending[0].deliver.key.unwrap().sequence, 100_000),
+        ]
+    };
+    for ((name, first, per_second), (_, second, _)) in numbers_after(2).into_iter().zip(numbers_after(12)) {
+        assert!(second >= first + 9 * per_second, "{name}: {first}, then {second}");
+    }
+}

@@ -52,6 +52,9 @@ pub enum Counter {
     FailuresFrom(Network),
     /// In 30 days: mail of a sender's domain for a recipient was subject to greylisting.
     Greylisted(Tag),
+    /// In an hour: a gateway gets all mail of other domains from private addresses, lately from this one. From
+    /// [`Level::HIDDEN_CLIENTS`](crate::level::Level::HIDDEN_CLIENTS) on.
+    HiddenClients(Network),
 }
 
 impl Counter {
@@ -63,7 +66,7 @@ impl Counter {
     #[must_use]
     pub const fn feed(&self) -> usize {
         match self {
-            Self::Sent(..) | Self::ClientNetwork(..) => 0,
+            Self::Sent(..) | Self::ClientNetwork(..) | Self::HiddenClients(_) => 0,
             Self::Failures(_) | Self::FailuresOfPair(..) | Self::Login(..) => 1,
             Self::KnownPair(..) | Self::UsualRecipients(_) | Self::Gateway(_) => 2,
             Self::FailuresOfName(_) | Self::FailuresFrom(_) => 3,
@@ -118,6 +121,12 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn format_of_hidden_clients_is_unchanged() {
+        let counter = Counter::HiddenClients("10.1.2.3".parse().unwrap());
+        assert_eq!(crate::record::encode(&counter), b"\x01\x0b\x0b10.1.2.3/32");
+    }
 
     #[test]
     fn window_forgets_counts_after_its_period() {

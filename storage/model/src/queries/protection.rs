@@ -5,6 +5,7 @@ use crate::{
     directory::{DirectoryAnswer, DirectoryQuery},
     dmarc_report::DmarcReport,
     protection::{Changes, Cursor, ProtectionAnswer as A, ProtectionQuery as Q, Restrictions, Settings, Suspicion},
+    sending::Network,
 };
 
 const fn wrap(query: Q) -> DirectoryQuery {
@@ -36,6 +37,10 @@ typed_queries! {
     /// [`ProtectionQuery::Suspects`](Q::Suspects).
     fn suspects() -> Vec<(Address, Suspicion)> {
         Q::Suspects; A::Suspects(value) => value
+    }
+    /// [`ProtectionQuery::HiddenClients`](Q::HiddenClients).
+    fn hidden_clients(since: UnixMillis) -> Vec<Network> {
+        Q::HiddenClients(since); A::HiddenClients(value) => value
     }
     /// [`ProtectionQuery::List`](Q::List).
     fn list_without_members(address: Address) -> Option<(Option<Address>, bool)> {

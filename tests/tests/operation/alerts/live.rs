@@ -1,6 +1,7 @@
 //! Makes the alerts fire in a real Prometheus by breaking real nodes. Faults that take minutes need `SECURANET_LONG_TESTS=1`.
 //!
 //! `SecuranetGroupStopped` and `SecuranetOutboundTaskDied` report bugs, and no fault from outside is known to cause them.
+//! The alerts about the clients of gateways, and about a site without gateway, are only tested with `promtool`.
 
 use std::{
     env, fs,
@@ -28,7 +29,7 @@ use socket2::{Domain, Socket, Type};
 /// With eight of them, their mail is in several groups.
 const ACCOUNTS: [&str; 8] = ["ann", "bob", "cid", "dan", "eve", "fay", "gus", "hal"];
 
-fn is_long() -> bool {
+pub(super) fn is_long() -> bool {
     env::var_os("SECURANET_LONG_TESTS").is_some()
 }
 

@@ -1,7 +1,9 @@
 //! Checks each alert rule in `deploy/prometheus` with Prometheus' own `promtool`: it fires when its metric is bad, not before,
 //! and stops when the metric is good again. Each alert also names a section of the manual that exists.
 
+mod gateways;
 mod live;
+mod sites;
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
@@ -9,7 +11,7 @@ use anyhow::{Context, ensure};
 use securanet_tests::test_network::unpack;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const RULES: [&str; 3] = ["cluster", "nodes", "outbound"];
+const RULES: [&str; 4] = ["cluster", "gateways", "nodes", "outbound"];
 /// Each phase is longer than any `for` and any range of a rule together.
 const PHASE_MINUTES: u32 = 100;
 
@@ -46,6 +48,10 @@ impl Phase {
 type Series = (&'static str, Phase, Phase);
 
 fn cases() -> Vec<(&'static str, Vec<Series>)> {
+    store_cases().into_iter().chain(gateways::cases()).collect()
+}
+
+fn store_cases() -> Vec<(&'static str, Vec<Series>)> {
     const DAYS_3: &str = "259200";
     const DAYS_30: &str = "2592000";
     let one = |series| vec![series];
@@ -230,6 +236,57 @@ fn alerts_fire_while_all_targets_are_down() -> anyhow::Result<()> {
     let down = test_text("SecuranetNodeDown", &all_targets_down()).replace("value: 1", "value: 2");
     let silent = test_text("SecuranetNoStoreReports", &all_targets_down());
     test_rules("nodes", &format!("{down}{silent}"))
+}
+
+/// One test of `promtool`: with series that do not change their course, no alert is ever pending.
+fn silent_text(name: &str, series: &[(&str, Phase)]) -> String {
+    let series =
+        series.iter().map(|(name, phase)| format!("      - series: '{name}'\n        values: '{}'\n", phase.text()));
+    format!(
+        "  - name: {name}\n    interval: 1m\n    input_series:\n{}    promql_expr_test:\n      \
+         - expr: count_over_time(ALERTS[1h])\n        eval_time: 90m\n        exp_samples: []\n",
+        series.collect::<String>()
+    )
+}
+
+#[test]
+fn small_cluster_and_site_without_leaders_are_silent() -> anyhow::Result<()> {
+    let small = [
+        ("securanet_survives{loss=\"node\"}", stays("0")),
+        ("securanet_survives{loss=\"site\"}", stays("0")),
+        ("securanet_cluster_stores", stays("2")),
+        ("securanet_cluster_store_sites", stays("1")),
+    ];
+    let follower = [
+        ("securanet_group_leader{group=\"1\"}", stays("0")),
+        ("securanet_cluster_group_has_leader{group=\"1\"}", stays("1")),
+        ("securanet_cluster_gateways", stays("1")),
+        ("securanet_cluster_site_gateways{at=\"west\"}", stays("0")),
+    ];
+    test_rules("cluster", &(silent_text("small", &small) + &silent_text("follower", &follower)))
+}
+
+#[test]
+fn queue_that_another_site_delivers_does_not_stand_still() -> anyhow::Result<()> {
+    let queue = |taken, due_seconds| {
+        [
+            ("securanet_outbound_recipients{group=\"1\",state=\"waiting\"}", stays("2000")),
+            ("securanet_outbound_recipients{group=\"1\",state=\"taken\"}", stays(taken)),
+            ("securanet_outbound_oldest_due_seconds{group=\"1\"}", stays(due_seconds)),
+            ("securanet_outbound_attempts_total{outcome=\"delivered\"}", stays("0")),
+        ]
+    };
+    test_rules("outbound", &(silent_text("busy", &queue("50", "300")) + &silent_text("not due", &queue("0", "0"))))
+}
+
+#[test]
+fn alerts_about_redundancy_fire_after_the_third_store_is_removed() -> anyhow::Result<()> {
+    let lost = |alert, survives, count| {
+        test_text(alert, &[(survives, stays("1"), stays("0")), (count, stays("3"), stays("2"))])
+    };
+    let node = lost("SecuranetNoNodeMayBeLost", "securanet_survives{loss=\"node\"}", "securanet_cluster_stores");
+    let site = lost("SecuranetNoSiteMayBeLost", "securanet_survives{loss=\"site\"}", "securanet_cluster_store_sites");
+    test_rules("cluster", &(node + &site))
 }
 
 #[test]

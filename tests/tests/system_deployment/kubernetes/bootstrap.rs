@@ -1,126 +1,123 @@
-//! A cluster forms by itself, and only once.
+//! A cluster forms by itself and only once, and its pods are ready only while it has a majority.
 
-use std::{
-    env, fs,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::Command,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{fs, thread::sleep, time::Duration};
 
 use anyhow::ensure;
 use securanet_tests::{
-    pods::{self, Engine, Runner, forward, manifests::SHIPPED},
+    kubernetes::{self, Kubernetes, Pod},
     random::Random,
-    server::must,
 };
 
-use super::installation::{CLUSTER, Installation, STORES, parameter};
-
-/// Runs the README's third command with a `kubectl` that reaches the runner's pods.
-fn first_message(runner: &Runner) -> anyhow::Result<String> {
-    let [smtp, imaps] = [25, 993].map(|port| forward(runner.address(CLUSTER, "mail", port)).unwrap());
-    let script = format!(
-        "#!/bin/sh\ncase $3 in\nwait) ;;\nexec) shift 6; exec {:?} \"$@\" ;;\n\
-         port-forward) echo 'Forwarding from {smtp} -> 2525\nForwarding from {imaps} -> 1993'; exec sleep 600 ;;\n*) exit 1\nesac\n",
-        runner.pod("gateway")?.exec()?
-    );
-    fs::write(runner.folder.join("kubectl"), script)?;
-    fs::set_permissions(runner.folder.join("kubectl"), fs::Permissions::from_mode(0o755))?;
-    let mut command = Command::new(Path::new(SHIPPED).join("first-message"));
-    command.arg("eve@first.example").env("PATH", format!("{}:{}", runner.folder.display(), env::var("PATH")?));
-    must(command, "")
-}
+use super::installation::{Installation, STORES, parameter};
 
 #[test]
-fn readme_leads_to_a_message_and_the_cluster_returns_on_its_volumes() {
-    pods::run(Engine::Podman, |runner| {
-        let mail = Installation::new(runner, &[])?;
-        mail.start()?;
-        let printed = first_message(runner)?;
-        eprintln!("{printed}{}", mail.cli(&["status"])?);
-        ensure!(printed.contains("The cluster delivers mail."));
-        mail.apply()?;
-        mail.under_load(|| runner.rollout())?;
-        ensure!(runner.history("").len() == 5, "the second apply has changed pods");
-        ensure!(
-            runner.pod("gateway")?.get("/metrics").contains("securanet_connections_open{"),
-            "no metric for the autoscaler"
-        );
-        ensure!(runner.history("").iter().all(|pod| pod.restarts() == 0 && !pod.log().contains("ERROR")));
-
-        runner.delete_all(Duration::from_secs(3))?;
-        mail.apply()?;
-        mail.await_voters(3)?;
-        mail.send()?;
-        ensure!(mail.clusters_created() == 1);
-        mail.check_mail()
+fn cluster_forms_once_and_is_ready_only_with_a_majority() {
+    kubernetes::run(|kubernetes| {
+        kubernetes.step("no cluster after the bootstrap period", || start_too_late(kubernetes))?;
+        let seed = parameter("SECURANET_KUBERNETES_SEED", 0);
+        eprintln!("SECURANET_KUBERNETES_SEED={seed}");
+        let mut random = Random::new(seed as u64);
+        let mail = Installation::new(kubernetes, &[])?;
+        // Each new pod waits until the test releases it.
+        let pod = "    spec:\n";
+        mail.edit("manifests/base/site/pod.yaml", pod, &format!("{pod}      schedulingGates: [{{name: test}}]\n"))?;
+        kubernetes.step("pods start in any order", || form_cluster(&mail, &mut random))?;
+        let leader = mail.leader()?;
+        kubernetes.step("an election makes no pod unready", || lose_the_leader(&mail, &leader))?;
+        kubernetes.step("without a majority no pod is ready", || lose_the_majority(&mail, &leader))?;
+        kubernetes.step("two empty volumes create no second cluster", || lose_two_volumes(&mail, seed, &mut random))
     });
+}
+
+fn start_too_late(kubernetes: &Kubernetes) -> anyhow::Result<()> {
+    let mail = Installation::named(kubernetes, "late", &["--bootstrap-minutes", "0"])?;
+    mail.apply()?;
+    for store in STORES {
+        // By then DNS has the names of the others.
+        mail.await_reason(store, "refused")?;
+        mail.await_reason(store, "none is created because the bootstrap period ended")?;
+    }
+    ensure!(mail.clusters_created() == 0, "a cluster was created");
+    ensure!(mail.namespace.pods("").iter().all(|pod| pod.restarts == 0), "a container was restarted");
+    mail.namespace.stop()
+}
+
+fn release(mail: &Installation, pod: &str) -> anyhow::Result<()> {
+    let is_held = || mail.namespace.pod(pod).is_ok_and(|pod| pod.node.is_empty());
+    mail.kubernetes.wait(&format!("{pod} may start"), is_held)?;
+    let patch = r#"[{"op": "remove", "path": "/spec/schedulingGates"}]"#;
+    mail.namespace.kubectl(&["patch", "pod", pod, "--type=json", "--patch", patch]).map(drop)
 }
 
 /// Starts these in a random order, up to three seconds apart.
-fn start_in_any_order(runner: &Runner, mut names: Vec<&str>, random: &mut Random) {
-    while !names.is_empty() {
+fn start_in_any_order(mail: &Installation, mut pods: Vec<&str>, random: &mut Random) -> anyhow::Result<()> {
+    while !pods.is_empty() {
         sleep(Duration::from_millis(random.below(3000) as u64));
-        eprintln!("starting {}", names.remove(random.below(names.len())));
-        runner.hold(&names);
+        release(mail, pods.remove(random.below(pods.len())))?;
     }
+    Ok(())
 }
 
-#[test]
-fn cluster_forms_in_any_start_order_and_emptied_volumes_create_no_second_one() {
-    pods::run(Engine::Processes, |runner| {
-        let seed = parameter("SECURANET_PODS_SEED", 0);
-        for (created, seed) in (1..).zip(seed..seed + parameter("SECURANET_PODS_ORDERS", 1)) {
-            eprintln!("SECURANET_PODS_SEED={seed}");
-            let (mail, mut random) = (Installation::new(runner, &[])?, Random::new(seed as u64));
-            let (all, start) = ([&STORES[..], &["gateway-main"]].concat(), Instant::now());
-            runner.hold(&all);
-            runner.isolate(&[]);
-            mail.apply()?;
-            start_in_any_order(runner, all, &mut random);
-            mail.await_voters(3)?;
-            eprintln!("formed after {:?}", start.elapsed());
-            mail.add_account()?;
-            // The load balancer uses the gateways in turn.
-            (0..2).try_for_each(|_| mail.send().map(drop))?;
-            mail.check_mail()?;
-            lose_two_volumes(&mail, seed, &mut random)?;
-            ensure!(mail.clusters_created() == created, "a second cluster");
-            runner.delete_all(Duration::ZERO)?;
-            mail.empty_volumes(&STORES)?;
-            fs::remove_dir_all(&mail.folder)?;
-        }
-        Ok(())
-    });
+fn form_cluster(mail: &Installation, random: &mut Random) -> anyhow::Result<()> {
+    mail.apply()?;
+    mail.kubernetes.wait("all pods exist", || mail.namespace.pods("").len() == 5)?;
+    start_in_any_order(mail, mail.namespace.pods("").iter().map(|pod| pod.name.as_str()).collect(), random)?;
+    mail.await_voters(3)?;
+    mail.add_account()?;
+    // The Service picks a gateway at random.
+    (0..10).try_for_each(|_| mail.send().map(drop))?;
+    mail.check_mail()
+}
+
+fn lose_the_leader(mail: &Installation, leader: &str) -> anyhow::Result<()> {
+    let readiness = || -> Vec<_> {
+        let others = mail.namespace.pods("").into_iter().filter(|pod| pod.name != leader);
+        others.map(|pod| (pod.name, pod.is_ready, pod.readiness_changed)).collect()
+    };
+    let before = readiness();
+    mail.under_load(|| {
+        mail.kill(&[leader])?;
+        mail.kubernetes.wait("another store leads", || mail.leader().is_ok_and(|new| new != leader))?;
+        // At least 15 seconds of load, which is longer than the server and the kubelet together need to notice.
+        mail.await_mail(50)
+    })?;
+    ensure!(readiness() == before, "{before:?} became {:?}", readiness());
+    Ok(())
+}
+
+fn lose_the_majority(mail: &Installation, stopped: &str) -> anyhow::Result<()> {
+    let second = STORES.into_iter().find(|store| *store != stopped).unwrap();
+    mail.kill(&[second])?;
+    let mut running = mail.namespace.pods("");
+    running.retain(|pod| pod.name != stopped && pod.name != second);
+    ensure!(running.len() == 3, "{running:?}");
+    mail.kubernetes.wait("no pod is ready", || mail.namespace.pods("").iter().all(|pod| !pod.is_ready))?;
+    for pod in &running {
+        let reason = pod.get("/readyz");
+        ensure!(reason.contains("leader"), "{}: {reason}", pod.name);
+    }
+    release(mail, stopped)?;
+    release(mail, second)?;
+    mail.await_voters(3)?;
+    ensure!(mail.namespace.pods("").iter().all(|pod| pod.restarts == 0), "a container was restarted");
+    mail.send()?;
+    mail.check_mail()
 }
 
 /// One of the two empty stores cannot reach the one with the data. With seed 0 it is the store that creates clusters.
 fn lose_two_volumes(mail: &Installation, seed: usize, random: &mut Random) -> anyhow::Result<()> {
-    let mut empty = STORES.to_vec();
-    let kept = empty.remove(2 - seed % 3);
+    let mut empty: Vec<Pod> = mail.namespace.pods("store");
+    let with_data = empty.remove(2 - seed % 3);
     empty.rotate_left(seed % 2);
     mail.kill(&STORES)?;
-    mail.empty_volumes(&empty)?;
-    mail.runner.isolate(&[empty[0], kept]);
-    start_in_any_order(&mail.runner, STORES.to_vec(), random);
-    mail.await_reason(empty[1], "the stores have no majority")?;
-    mail.await_reason(empty[0], "until all initial stores respond and are empty")
-}
-
-#[test]
-fn empty_stores_create_no_cluster_after_the_bootstrap_period() {
-    pods::run(Engine::Processes, |runner| {
-        let mail = Installation::new(runner, &["--bootstrap-minutes", "0"])?;
-        mail.apply()?;
-        for store in STORES {
-            // By then DNS has the names of the others.
-            mail.await_reason(store, "refused")?;
-            mail.await_reason(store, "none is created because the bootstrap period ended")?;
-            eprintln!("{}", runner.pod(store)?.get("/startedz"));
-        }
-        ensure!(mail.clusters_created() == 0 && runner.history("").iter().all(|pod| pod.restarts() == 0));
-        Ok(())
-    });
+    for store in &empty {
+        fs::remove_dir_all(mail.namespace.volume(&store.name)?.join("data"))?;
+    }
+    // Their volumes tie the new pods to the same nodes.
+    mail.kubernetes.isolate(&empty[0].node, &with_data.node)?;
+    start_in_any_order(mail, STORES.to_vec(), random)?;
+    mail.await_reason(&empty[1].name, "the stores have no majority")?;
+    mail.await_reason(&empty[0].name, "until all initial stores respond and are empty")?;
+    ensure!(mail.clusters_created() == 1, "a second cluster");
+    Ok(())
 }

@@ -1,13 +1,10 @@
-//! The rendered objects are valid, and have the properties that the runner cannot check.
+//! The rendered objects are valid, and have the properties that the Kubernetes of the tests cannot check.
 
-use std::{collections::BTreeSet, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use securanet_tests::{
-    pods::{
-        Engine, fields,
-        manifests::{HOSTNAME, configure, list, render, selects, text, tools},
-    },
-    server::must,
+    kubernetes::manifests::{HOSTNAME, SHIPPED, configure, list, render, selects, text, tools},
+    server::{binary, must},
 };
 use serde_json::{Value, json};
 
@@ -15,8 +12,6 @@ use super::installation::object;
 
 /// ReadWriteOncePod is stable since the first one.
 const VERSIONS: [&str; 2] = ["1.29", "1.37"];
-const COMPONENTS: [&str; 6] =
-    ["autoscaling", "cert-manager", "monitoring", "network-policy", "proxy-protocol", "single-machine"];
 
 /// Custom resources have no schemas here.
 fn validated(folder: &Path) -> Vec<Value> {
@@ -39,14 +34,43 @@ fn validated(folder: &Path) -> Vec<Value> {
     objects
 }
 
-/// With [`fields::check`], which refuses host namespaces, host paths and privileges, this is the level "restricted".
+/// Configures a folder with each component that can be chosen, and renders it.
+fn with_all_components(folder: &Path) -> Vec<Value> {
+    let names = fs::read_dir(format!("{SHIPPED}/components")).unwrap().map(|entry| entry.unwrap().file_name());
+    let options: Vec<_> =
+        names.filter(|name| name != "several-sites").map(|name| format!("--component={}", name.display())).collect();
+    configure(folder, &options.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    render(folder).unwrap()
+}
+
+fn node_file(objects: &mut [Value], role: &str) -> Value {
+    toml::from_str(text(&object(objects, "ConfigMap", role)["data"]["node.toml"])).unwrap()
+}
+
+/// Whether the network policies let every address connect to a named port of pods with this template.
+fn admits_any_address(objects: &[Value], pod: &Value, port: &str) -> bool {
+    let policies = objects.iter().filter(|object| object["kind"] == "NetworkPolicy").map(|policy| &policy["spec"]);
+    let own: Vec<_> =
+        policies.filter(|policy| selects(&policy["podSelector"]["matchLabels"], &pod["metadata"]["labels"])).collect();
+    assert!(!own.is_empty(), "no policy limits the pod");
+    let mut rules = own.iter().flat_map(|policy| list(&policy["ingress"]));
+    rules.any(|rule| rule["from"].is_null() && list(&rule["ports"]).any(|open| open["port"] == port))
+}
+
+/// The pod security level "restricted", and a read-only root.
 fn check_restricted(pod: &Value) {
-    let container = &pod["containers"][0];
     let expected = json!({ "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } });
-    assert_eq!(container["securityContext"], expected);
+    for container in list(&pod["containers"]).chain(list(&pod["initContainers"])) {
+        assert_eq!(container["securityContext"], expected);
+        assert!(list(&container["ports"]).all(|port| port["containerPort"].as_u64() > Some(1024)));
+    }
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
     assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
-    assert!(list(&container["ports"]).all(|port| port["containerPort"].as_u64() > Some(1024)));
+    let all = pod.to_string();
+    assert!(
+        ["hostPath", "hostPort", "hostNetwork", "hostPID", "hostIPC"].iter().all(|field| !all.contains(field)),
+        "{all}"
+    );
 }
 
 fn check_store(set: &Value, grace_seconds: u64) {
@@ -75,7 +99,6 @@ fn overlays_are_valid_restricted_and_keep_their_volumes() {
         let folder = temporary.path().join("mail");
         configure(&folder, options).unwrap();
         let objects: Vec<Value> = clusters.iter().flat_map(|cluster| validated(&folder.join(cluster))).collect();
-        fields::check(&objects, Engine::Podman).unwrap();
         let mut names = BTreeSet::new();
         for workload in objects.iter().filter(|object| object["spec"]["template"].is_object()) {
             names.insert(text(&workload["metadata"]["name"]));
@@ -94,11 +117,20 @@ fn overlays_are_valid_restricted_and_keep_their_volumes() {
 fn components_are_valid_and_refer_to_existing_objects() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("with space");
-    configure(&folder, COMPONENTS.map(|name| ["--component", name]).as_flattened()).unwrap();
+    with_all_components(&folder);
     assert!(configure(&folder, &[]).unwrap_err().to_string().contains("exists already"), "secrets were overwritten");
     let mut objects = validated(&folder);
+    for pod in objects.iter().map(|object| &object["spec"]["template"]["spec"]).filter(|pod| pod.is_object()) {
+        check_restricted(pod);
+        let ids = ["runAsUser", "runAsGroup", "fsGroup"];
+        assert!(ids.iter().all(|id| pod["securityContext"].get(id).is_none()), "OpenShift refuses {pod}");
+    }
+    let is_dashboard = |object: &&Value| object["metadata"]["labels"]["grafana_dashboard"] == "1";
+    let shipped = fs::read_dir(format!("{SHIPPED}/../grafana")).unwrap();
+    assert_eq!(objects.iter().filter(is_dashboard).count(), shipped.count());
+    let gateways = object(&mut objects, "Deployment", "gateway")["spec"].clone();
     let mut spec = |kind| object(&mut objects, kind, "")["spec"].clone();
-    let (gateways, certificate) = (spec("Deployment"), spec("Certificate"));
+    let certificate = spec("Certificate");
     assert_eq!(spec("HorizontalPodAutoscaler")["scaleTargetRef"]["name"], "gateway-main");
     assert!(gateways["replicas"].is_null());
     assert_eq!(certificate["dnsNames"], json!([HOSTNAME]));
@@ -108,27 +140,90 @@ fn components_are_valid_and_refer_to_existing_objects() {
     );
     assert!(selects(&spec("PodMonitor")["selector"]["matchLabels"], &gateways["template"]["metadata"]["labels"]));
     assert!(spec("PrometheusRule")["groups"][0]["rules"][0]["alert"].is_string());
-    let policy = spec("NetworkPolicy").to_string();
-    assert!(
-        list(&gateways["template"]["spec"]["containers"][0]["ports"])
-            .all(|port| policy.contains(&port["name"].to_string()))
-    );
 }
 
 #[test]
-fn runner_refuses_unknown_fields_and_names_unchecked_ones() {
-    let check = |pod, engine| {
-        fields::check(&[json!({ "kind": "Deployment", "spec": { "template": { "spec": pod } } })], engine)
-    };
-    for pod in [
-        json!({ "hostNetwork": true }),
-        json!({ "enableServiceLinks": true }),
-        json!({ "containers": [{ "imagePullPolicy": "Never" }] }),
-        json!({ "volumes": [{ "emptyDir": { "medium": "Memory" } }] }),
-    ] {
-        assert!(check(pod, Engine::Podman).unwrap_err().to_string().contains("does not support"));
+fn node_file_with_all_components_is_valid_and_has_its_secrets() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut objects = with_all_components(&temporary.path().join("mail"));
+    let file = node_file(&mut objects, "gateway");
+    let filters: Vec<_> = list(&file["filter"]).map(|filter| text(&filter["address"])).collect();
+    assert_eq!(filters, ["clamd:3310", "rspamd:11333"]);
+    for address in filters.into_iter().chain([text(&file["filter"][1]["controller"])]) {
+        let (name, port) = address.split_once(':').unwrap();
+        let service = object(&mut objects, "Service", name)["spec"].clone();
+        let pod = &object(&mut objects, "Deployment", name)["spec"]["template"];
+        assert!(selects(&service["selector"], &pod["metadata"]["labels"]), "{address}");
+        let target = list(&service["ports"]).find(|offered| offered["port"] == port.parse::<u16>().unwrap()).unwrap();
+        assert!(list(&pod["spec"]["containers"][0]["ports"]).any(|open| open["name"] == target["targetPort"]));
     }
-    let limited = json!({ "containers": [{ "resources": { "limits": { "memory": "1Gi" } } }] });
-    assert!(check(limited.clone(), Engine::Podman).unwrap().is_empty());
-    assert_eq!(check(limited, Engine::Processes).unwrap(), ["container.resources.limits.memory"].into());
+    assert_eq!(file["delivery"]["routing"]["routes"][0]["login"]["password_file"], "/secrets/smarthost/password");
+
+    // Only the folders that the pod mounts exist.
+    let pod = object(&mut objects, "Deployment", "gateway")["spec"]["template"]["spec"].clone();
+    let root = temporary.path().join("root");
+    for mount in list(&pod["containers"][0]["volumeMounts"]) {
+        let folder = root.join(text(&mount["mountPath"]).trim_start_matches('/'));
+        fs::create_dir_all(&folder).unwrap();
+        let secrets = temporary.path().join("mail/settings/secrets");
+        for (key, file) in
+            [("secret", "gateway"), ("password", "store"), ("tls.crt", "tls.crt"), ("tls.key", "tls.key")]
+        {
+            fs::copy(secrets.join(file), folder.join(key)).unwrap();
+        }
+    }
+    assert!(root.join("source-ca").exists());
+    let content = text(&object(&mut objects, "ConfigMap", "gateway")["data"]["node.toml"]);
+    fs::write(root.join("node.toml"), content.replace("= \"/", "= \"")).unwrap();
+    let settings = object(&mut objects, "ConfigMap", "settings")["data"].as_object().unwrap();
+    let mut check = Command::new(binary());
+    check.arg("check-config").current_dir(&root).env("SECURANET_NODE", "gateway-main-1");
+    check.envs(settings.iter().map(|(name, value)| (name, text(value))));
+    must(check, "").unwrap();
+}
+
+#[test]
+fn clamd_and_rspamd_have_the_settings_of_the_manual() {
+    let page = include_str!("../../../../node/src/manual/filters.md");
+    for (title, file) in [
+        ("/etc/clamav/clamd.conf", "clamd/clamd.conf"),
+        ("/etc/rspamd/local.d/options.inc", "rspamd/local.d/options.inc"),
+        ("/etc/rspamd/local.d/redis.conf", "rspamd/local.d/redis.conf"),
+    ] {
+        let (_, rest) = page.split_once(&format!("# {title}\n")).unwrap();
+        let (settings, _) = rest.split_once("```").unwrap();
+        assert!(fs::read_to_string(format!("{SHIPPED}/components/{file}")).unwrap().contains(settings), "{file}");
+    }
+}
+
+#[test]
+fn each_listener_has_a_port_of_the_service_and_advertises_it() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut objects = with_all_components(&temporary.path().join("mail"));
+    let file = node_file(&mut objects, "gateway");
+    let pod = object(&mut objects, "Deployment", "gateway")["spec"]["template"].clone();
+    let service = object(&mut objects, "Service", "mail")["spec"].clone();
+    let public: Vec<_> = list(&service["ports"]).filter_map(|port| port["port"].as_u64()).collect();
+    assert_eq!(public, [25, 587, 465, 143, 993, 995, 443, 389, 636]);
+    assert_eq!(list(&file["listener"]).count(), public.len());
+    for (listener, port) in list(&file["listener"]).zip(list(&service["ports"])) {
+        let mut open = list(&pod["spec"]["containers"][0]["ports"]);
+        let target = open.find(|open| open["name"] == port["targetPort"]).unwrap();
+        assert_eq!(listener["address"], format!("[::]:{}", target["containerPort"]));
+        assert_eq!(listener["advertise"], format!(":{}", port["port"]));
+        assert!(admits_any_address(&objects, &pod, text(&target["name"])), "{target}");
+    }
+}
+
+#[test]
+fn network_policy_admits_other_sites_only_with_three_clusters() {
+    for (overlay, cluster, is_admitted) in [("one-site", ".", false), ("three-clusters", "south", true)] {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().join("mail");
+        configure(&folder, &["--overlay", overlay, "--component", "network-policy"]).unwrap();
+        let mut objects = render(&folder.join(cluster)).unwrap();
+        let store = object(&mut objects, "StatefulSet", "store")["spec"]["template"].clone();
+        assert_eq!(admits_any_address(&objects, &store, "cluster"), is_admitted, "{overlay}");
+        assert!(!admits_any_address(&objects, &store, "probes"), "{overlay}");
+    }
 }

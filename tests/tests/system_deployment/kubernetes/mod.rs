@@ -1,10 +1,15 @@
-//! The manifests of `deploy/kubernetes`: checked as objects, and run by the pod runner.
+//! The manifests of `deploy/kubernetes`: checked as objects, and run on a real Kubernetes.
 //!
-//! The manual's page on tests has the variables for the long forms.
+//! A start of Kubernetes costs half a minute, so each test has several named steps.
 
+mod acceptance;
 mod bootstrap;
+mod folder;
 mod gateways;
 mod installation;
+mod ip_versions;
 mod manifests;
+mod page;
+mod procedures;
 mod restarts;
 mod volumes;

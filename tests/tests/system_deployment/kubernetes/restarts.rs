@@ -1,12 +1,12 @@
-//! Restarts and upgrades under load: no refused connection or message, and never two stores down.
+//! Restarts of several sites and upgrades under load: no refused connection or message, and never two stores down.
 
 use std::{fs, path::Path, process::Command};
 
 use anyhow::ensure;
 use securanet_tests::{
-    pods::{
-        self, Engine, Runner,
-        manifests::{HOSTNAME, IMAGE, list, render},
+    kubernetes::{
+        self, Kubernetes, NODES, Namespace,
+        manifests::{HOSTNAME, IMAGE, configure, list, render},
     },
     real_ports::program,
     release::previous_binary,
@@ -14,63 +14,40 @@ use securanet_tests::{
 };
 use serde_json::{Value, json};
 
-use super::installation::{CLUSTER, Installation, STORE_FILE, STORES, object, restart};
-
-/// Waits until the three stores were replaced by new pods, of which two must have been up at any time.
-fn await_one_at_a_time(runner: &Runner) -> anyhow::Result<()> {
-    let mut fewest = 3;
-    runner.wait("all stores have restarted", || {
-        let up =
-            runner.pods("store").iter().filter(|pod| pod.is_running() && pod.get("/startedz") == "started\n").count();
-        fewest = fewest.min(up);
-        runner.history("store").len() == 6 && up == 3
-    })?;
-    ensure!(fewest >= 2, "two stores were down");
-    ensure!(runner.history("store")[..3].iter().all(|pod| pod.log().contains("stop permitted")));
-    runner.rollout()
-}
-
-#[test]
-fn rolling_restart_of_everything_refuses_and_loses_nothing() {
-    pods::run(Engine::Podman, |runner| {
-        let mail = Installation::new(runner, &[])?;
-        let mut objects = mail.start()?;
-        mail.under_load(|| {
-            restart(object(&mut objects, "StatefulSet", "store"));
-            restart(object(&mut objects, "Deployment", "gateway"));
-            let [first, second] = [runner.pod(STORES[0])?, runner.pod(STORES[1])?];
-            // A machine is drained in the moment in which the rollout begins with another store.
-            runner.wait("a store is evicted", || runner.evict(&first))?;
-            ensure!(!runner.evict(&second), "the budget allows two stores to be down");
-            runner.apply(CLUSTER, &objects)?;
-            await_one_at_a_time(runner)
-        })?;
-        mail.await_voters(3)?;
-        ensure!(list(&mail.status()["nodes"]).count() == 5, "stopped gateways are still members");
-        Ok(())
-    });
-}
+use super::installation::{Installation, STORE_FILE, STORES, object};
 
 #[test]
 fn three_clusters_that_restart_in_the_same_second_stop_one_store_at_a_time() {
-    pods::run(Engine::Processes, |runner| {
-        let mail = Installation::new(runner, &["--overlay", "three-clusters"])?;
-        let mut sites = [CLUSTER, "south", "west"].map(|site| (site, render(&mail.folder.join(site)).unwrap()));
-        for (site, objects) in &sites {
-            runner.add_name(&format!("store-{site}-0.{HOSTNAME}"), site, "store-0");
-            runner.apply(site, objects)?;
-        }
-        mail.await_voters(3)?;
-        mail.add_account()?;
-        mail.under_load(|| {
-            for (site, objects) in &mut sites {
-                restart(object(objects, "StatefulSet", "store"));
-                runner.apply(site, objects)?;
-            }
-            await_one_at_a_time(runner)
-        })?;
-        runner.wait("any site may fail", || mail.status()["survives"]["any_site"] == true)
+    kubernetes::run(|kubernetes| {
+        let mail = Installation::at(kubernetes, "mail", "north");
+        let sites = ["north", "south", "west"].map(|site| kubernetes.namespace(site));
+        kubernetes.step("three clusters form one", || start_sites(&mail, &sites))?;
+        kubernetes.step("all stores restart", || mail.under_load(|| restart_sites(&mail, &sites)))?;
+        kubernetes.wait("any site may fail", || mail.status()["survives"]["any_site"] == true)
     });
+}
+
+/// A namespace stands for each Kubernetes cluster: controllers and budgets do not look beyond it, and the stores reach each
+/// other only by their public names.
+fn start_sites(mail: &Installation, sites: &[Namespace]) -> anyhow::Result<()> {
+    configure(&mail.folder, &["--overlay", "three-clusters"])?;
+    mail.permit_plain_imap()?;
+    for site in sites {
+        let name = &site.name;
+        mail.edit(&format!("{name}/kustomization.yaml"), "namespace: securanet", &format!("namespace: {name}"))?;
+        site.kubectl(&["apply", "-k", &mail.folder.join(name).to_string_lossy()])?;
+        mail.kubernetes.add_name(&format!("store-{name}-0.{HOSTNAME}"), site.address("store-0", 2600)?.ip())?;
+    }
+    sites.iter().try_for_each(Namespace::rollout)?;
+    mail.await_voters(3)?;
+    mail.add_account()
+}
+
+fn restart_sites(mail: &Installation, sites: &[Namespace]) -> anyhow::Result<()> {
+    let old = mail.kubernetes.pods("store");
+    sites.iter().try_for_each(|site| site.kubectl(&["rollout", "restart", "statefulset"]).map(drop))?;
+    mail.await_one_at_a_time(&old)?;
+    sites.iter().try_for_each(Namespace::rollout)
 }
 
 const PREVIOUS: &str = "localhost/securanet:previous";
@@ -84,19 +61,17 @@ listener = [
     { name = "imap", protocol = "imap", address = "0.0.0.0:143", tls = "none", trusted_networks = ["10.0.0.0/8"] },
 ]"#;
 
-fn domain() -> String {
-    format!("stores.securanet.svc.{CLUSTER}.local.")
-}
+const DOMAIN: &str = "stores.securanet.svc.cluster.local.";
 
 fn objects_of_previous(mail: &Installation) -> anyhow::Result<Vec<Value>> {
     fs::write(mail.folder.join(STORE_FILE), PREVIOUS_FILE)?;
     let mut objects = render(&mail.folder)?;
     objects.retain(|object| object["kind"] != "Deployment");
     object(&mut objects, "ConfigMap", "settings")["data"] =
-        json!({ "SECURANET_HOSTNAME": HOSTNAME, "STORE_DOMAIN": domain() });
+        json!({ "SECURANET_HOSTNAME": HOSTNAME, "STORE_DOMAIN": DOMAIN });
     let service = &mut object(&mut objects, "Service", "mail")["spec"];
     service["selector"]["app.kubernetes.io/component"] = "store".into();
-    service["ports"] = json!([{ "port": 25, "targetPort": 25 }, { "port": 143, "targetPort": 143 }]);
+    service["ports"] = json!([{ "name": "smtp", "port": 25 }, { "name": "imap", "port": 143 }]);
     let pod = &mut object(&mut objects, "StatefulSet", "store")["spec"]["template"]["spec"];
     pod["securityContext"]["sysctls"] = json!([{ "name": "net.ipv4.ip_unprivileged_port_start", "value": "0" }]);
     pod["containers"][0]["lifecycle"] = json!({ "preStop": { "sleep": { "seconds": 10 } } });
@@ -106,50 +81,56 @@ fn objects_of_previous(mail: &Installation) -> anyhow::Result<Vec<Value>> {
 
 /// Runs a command of the previous release on the volume of a store.
 fn prepare_volume(volume: &Path, store: &str, words: &[&str]) -> anyhow::Result<()> {
-    fs::create_dir_all(volume)?;
     fs::write(volume.join("node.toml"), PREVIOUS_FILE.replace("/var/lib/securanet/", ""))?;
     let mut command = Command::new(previous_binary());
     command.args(words).current_dir(volume).env("SECURANET_NODE", store);
-    command.env("SECURANET_ADVERTISE", format!("{store}.{}:2600", domain()));
+    command.env("SECURANET_ADVERTISE", format!("{store}.{DOMAIN}:2600"));
     must(command, "")?;
     must(program("chown", &["-R", "10001:10001", &volume.to_string_lossy()]), "").map(drop)
 }
 
+/// Forms the cluster with tokens, and returns its objects.
+fn start_previous(mail: &Installation) -> anyhow::Result<Vec<Value>> {
+    let mut objects = objects_of_previous(mail)?;
+    mail.namespace.apply(&[object(&mut objects, "Namespace", "").clone()])?;
+    prepare_volume(&mail.namespace.claim_volume(STORES[0], NODES[0])?, STORES[0], &["create-cluster"])?;
+    object(&mut objects, "StatefulSet", "store")["spec"]["replicas"] = 1.into();
+    mail.roll_out(&objects)?;
+    for (store, node) in STORES.into_iter().zip(NODES).skip(1) {
+        let token = mail.cli(&["node", "token"])?;
+        prepare_volume(&mail.namespace.claim_volume(store, node)?, store, &["join", "--token", token.trim()])?;
+    }
+    object(&mut objects, "StatefulSet", "store")["spec"]["replicas"] = 3.into();
+    mail.namespace.apply(&objects)?;
+    mail.await_voters(3)?;
+    mail.add_account()?;
+    Ok(objects)
+}
+
+fn upgrade(kubernetes: &Kubernetes) -> anyhow::Result<()> {
+    kubernetes.add_image(PREVIOUS, &previous_binary())?;
+    let mail = Installation::new(kubernetes, &[])?;
+    let mut objects = kubernetes.step("the previous release starts", || start_previous(&mail))?;
+    let mut install = |image: &str, partition: u32| {
+        let set = &mut object(&mut objects, "StatefulSet", "store")["spec"];
+        set["updateStrategy"]["rollingUpdate"]["partition"] = partition.into();
+        set["template"]["spec"]["containers"][0]["image"] = image.into();
+        mail.roll_out(&objects)
+    };
+    let level = |group: &Value| group["level"].as_u64();
+    let before = level(&mail.status()["groups"][0]);
+    mail.under_load(|| {
+        kubernetes.step("one pod is upgraded", || install(IMAGE, 2))?;
+        let upgraded = mail.namespace.pod(STORES[2])?;
+        kubernetes.wait("preflight finds no obstacle", || upgraded.cli(&["preflight"], "").is_ok())?;
+        kubernetes.step("it is rolled back", || install(PREVIOUS, 0))?;
+        ensure!(level(&mail.status()["groups"][0]) == before);
+        kubernetes.step("all pods are upgraded", || install(IMAGE, 0))?;
+        kubernetes.wait("the level is raised", || list(&mail.status()["groups"]).map(level).min().flatten() > before)
+    })
+}
+
 #[test]
 fn previous_release_is_upgraded_pod_by_pod_after_a_rollback() {
-    pods::run(Engine::Processes, |runner| {
-        runner.add_image(PREVIOUS, &previous_binary())?;
-        let mail = Installation::new(runner, &[])?;
-        let mut objects = objects_of_previous(&mail)?;
-        prepare_volume(&runner.volume("data", STORES[0]), STORES[0], &["create-cluster"])?;
-        object(&mut objects, "StatefulSet", "store")["spec"]["replicas"] = 1.into();
-        mail.roll_out(&objects)?;
-        for store in &STORES[1..] {
-            prepare_volume(
-                &runner.volume("data", store),
-                store,
-                &["join", "--token", mail.cli(&["node", "token"])?.trim()],
-            )?;
-        }
-        let mut install = |image: &str, partition: u32| {
-            let set = &mut object(&mut objects, "StatefulSet", "store")["spec"];
-            (set["replicas"], set["updateStrategy"]["rollingUpdate"]["partition"]) = (3.into(), partition.into());
-            set["template"]["spec"]["containers"][0]["image"] = image.into();
-            mail.roll_out(&objects)
-        };
-        install(PREVIOUS, 0)?;
-        mail.await_voters(3)?;
-        mail.add_account()?;
-        let level = |group: &Value| group["level"].as_u64();
-        let before = level(&mail.status()["groups"][0]);
-        mail.under_load(|| {
-            install(IMAGE, 2)?;
-            let upgraded = runner.pod(STORES[2])?;
-            runner.wait("preflight finds no obstacle", || upgraded.cli(&["preflight"], "").is_ok())?;
-            install(PREVIOUS, 0)?;
-            ensure!(level(&mail.status()["groups"][0]) == before);
-            install(IMAGE, 0)?;
-            runner.wait("the level is raised", || list(&mail.status()["groups"]).map(level).min().flatten() > before)
-        })
-    });
+    kubernetes::run(upgrade);
 }

@@ -23,7 +23,7 @@ pub(crate) fn user(number: u32) -> String {
 pub(crate) fn add_source(server: &Server, controller: &Directory, options: &str) -> anyhow::Result<()> {
     server.cli(&["domain", "add", "corp.example"], "")?;
     // A new cluster raises its level some seconds after the start.
-    wait("all groups have the newest level", || Ok(server.log().contains("upgrade complete")))?;
+    wait("all groups have the newest level", || Ok(server.log().contains("all groups have the newest level")))?;
     let line = format!(
         "source add corp --kind ad --reader svc-mail@corp.example --authority {} {options}",
         controller.authority().display()

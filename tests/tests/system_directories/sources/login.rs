@@ -249,7 +249,9 @@ fn openldap_checks_passwords_and_provides_accounts() {
     with_directories(|| {
         let ldap = Directory::openldap(600)?;
         let server = Server::start(&[])?;
-        securanet_tests::real_ports::wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        securanet_tests::real_ports::wait("the level is raised", || {
+            Ok(server.log().contains("all groups have the newest level"))
+        })?;
         server.cli(&["domain", "add", "lib.example"], "")?;
         let der = server.folder().join("ca.cer");
         let (from, to) = (ldap.authority().display().to_string(), der.display().to_string());
@@ -379,7 +381,9 @@ fn each_tls_error_names_its_own_remedy() {
         let server = Server::start(&[])?;
         let folder = server.folder().display().to_string();
         must(program("bash", &["-c", OLD_SERVERS, "bash", &folder]), "")?;
-        securanet_tests::real_ports::wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        securanet_tests::real_ports::wait("the level is raised", || {
+            Ok(server.log().contains("all groups have the newest level"))
+        })?;
         for (port, expected) in [
             (6361, "let the CA sign with SHA-256"),
             (6362, "presents a CA certificate as its own"),

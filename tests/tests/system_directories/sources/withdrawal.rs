@@ -118,7 +118,7 @@ fn app_passwords_are_refused_while_the_limit_on_removals_blocks_runs() {
     with_directories(|| {
         let ldap = Directory::openldap(12)?;
         let server = Server::start(&[])?;
-        wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        wait("the level is raised", || Ok(server.log().contains("all groups have the newest level")))?;
         let [deleted, barred] = add_library(&server, &ldap, [6, 12])?;
         server.cli(&["source", "sync", "lib"], "")?;
         (6..=11).try_for_each(|number| ldap.modify(&format!("dn: {}\nchangetype: delete\n", reader_dn(number))))?;
@@ -136,7 +136,7 @@ fn expired_user_is_refused_although_the_server_accepts_the_password() {
     with_directories(|| {
         let ldap = Directory::openldap(2)?;
         let mut server = Server::start(&[])?;
-        wait("the level is raised", || Ok(server.log().contains("upgrade complete")))?;
+        wait("the level is raised", || Ok(server.log().contains("all groups have the newest level")))?;
         let [staying, leaver] = add_library(&server, &ldap, [1, 2])?;
         server.cli(&["source", "set", "lib", "--attribute", "expires=shadowExpire"], "")?;
         ldap.set(&reader_dn(2), &[("objectClass", "inetOrgPerson|shadowAccount"), ("shadowExpire", "1")])?;

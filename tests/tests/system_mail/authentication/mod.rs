@@ -6,6 +6,7 @@ mod domain_check;
 mod filter_faults;
 mod filters;
 mod forwarding;
+mod hidden_clients;
 mod incoming;
 mod mailboxes;
 mod milters;

@@ -2,5 +2,5 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: securanet
-resources: [../../../base/shared, ../../../sites/north, ../store-address]
-components: [../../../components/several-sites]
+resources: [../../../base/shared, ../../../sites/north]
+components: [../../../components/several-sites, ../store-address]

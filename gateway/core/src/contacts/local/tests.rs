@@ -2,8 +2,7 @@
 
 use securanet_model::{
     Command, Query,
-    contacts::COMPANY_BOOK,
-    directory::{DirectoryCommand as C, DirectoryQuery, List},
+    directory::{Alias, DirectoryCommand as C, DirectoryQuery, List},
     source::SourceQuery,
 };
 
@@ -64,4 +63,34 @@ async fn changes_give_the_cards_of_a_complete_run_without_one() {
     shards.apply(GroupId::DIRECTORY, vec![Command::Directory(C::DeleteAccount { account: first })]);
     run(&books, progress).await.unwrap();
     assert_eq!((texts(&books, DETAILS_BOOK).await.len(), texts(&books, COMPANY_BOOK).await.len()), (0, 1));
+}
+
+#[tokio::test]
+async fn card_follows_the_aliases_of_its_account() {
+    let (shards, accounts) = Shards::with_directory(Level::NEWEST, 2);
+    let books = AddressBooks::new(StoreClient::new(shards.clone()));
+    let mut progress = run(&books, None).await.unwrap();
+    let address = Address::parse("sales@example.org").unwrap();
+    let create = |target: &str| {
+        let target = Address::parse(target).unwrap();
+        C::CreateAliasAnywhere(Alias { address: address.clone(), target })
+    };
+    let delete = C::DeleteAlias { address: address.clone() };
+    let details =
+        C::UpdateAccount { account: accounts[0].id, display_name: Some("A".into()), status: None, quota: None };
+    for (commands, expected, scans) in [
+        (vec![create("user0@example.org")], vec!["user0@example.org"], 0),
+        (vec![details], vec!["user0@example.org"], 0),
+        (vec![delete.clone(), create("user1+sales@example.org")], vec!["user1@example.org"], 1),
+        (vec![delete], vec![], 1),
+    ] {
+        let scans_before = count_scans(&shards);
+        shards.apply(GroupId::DIRECTORY, commands.into_iter().map(Command::Directory).collect());
+        progress = run(&books, progress).await.unwrap();
+        let copy = books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await.unwrap();
+        let found =
+            copy.entries().map(|entry| entry.contact()).filter(|card| card.get(Field::Alias) == "sales@example.org");
+        assert_eq!(Vec::from_iter(found.map(|card| card.get(Field::Email).to_owned())), expected);
+        assert_eq!(count_scans(&shards) - scans_before, scans, "{expected:?}");
+    }
 }

@@ -1,18 +1,19 @@
 //! Converts between the properties of a card and the fields of a [`Contact`].
 
-use calcard::{
-    common::Data,
-    vcard::{VCardEntry, VCardParameter, VCardParameterValue, VCardProperty, VCardValue, VCardVersion},
-};
+use base64::{Engine, prelude::BASE64_STANDARD};
 
-use super::{Property, VCard};
+use super::{
+    Property, VCard, Version,
+    line::{Line, escape},
+    media, write,
+};
 use crate::contacts::{Contact, Field, Kind};
 
 /// `KIND:group` would make programs look for members in the book; a list here is just an address.
 const KIND: &str = "X-SECURANET-KIND";
 
 /// Properties with one value.
-const SIMPLE: [(&str, Field); 9] = [
+const SIMPLE: [(&str, Field); 10] = [
     ("FN", Field::Name),
     ("NICKNAME", Field::Nickname),
     ("EMAIL", Field::Email),
@@ -22,6 +23,7 @@ const SIMPLE: [(&str, Field); 9] = [
     ("X-OFFICE", Field::Office),
     ("X-SECURANET-X500", Field::LegacyName),
     ("X-SECURANET-HIDDEN", Field::Hidden),
+    ("X-SECURANET-ALIAS", Field::Alias),
 ];
 /// Properties with components, and the number of these.
 const STRUCTURED: [(&str, &[Field]); 3] = [
@@ -37,52 +39,64 @@ const PHONES: [(&str, Field); 4] =
     [("FAX", Field::Fax), ("CELL", Field::Mobile), ("HOME", Field::HomePhone), ("WORK", Field::Phone)];
 
 impl VCard {
-    /// Its fields.
+    /// Its fields, each with the preferred value first.
+    ///
+    /// The fields of the postal address are those of one address: the one at work, or else the preferred one.
     #[must_use]
     pub fn contact(&self) -> Contact {
+        let mut lines: Vec<_> = self.lines.iter().collect();
+        lines.sort_by_cached_key(|line| line.rank().unwrap_or(u16::MAX));
+        let addresses = lines.iter().filter(|line| line.name == "ADR" && line.value.contains(|other| other != ';'));
+        let address = addresses.min_by_key(|line| !line.has("TYPE", "work")).copied();
         let mut contact = Contact::default();
-        self.properties().for_each(|property| read(property, &mut contact));
+        for line in lines {
+            if line.name == "ADR" && !address.is_some_and(|address| std::ptr::eq(address, line)) {
+                Property(line).components().iter().for_each(|value| contact.add(Field::Other, value));
+            } else {
+                read(line, &mut contact);
+            }
+        }
         contact.named()
     }
 }
 
-fn read(property: Property<'_>, contact: &mut Contact) {
-    let components = property.components();
-    if let Some((_, field)) = SIMPLE.iter().find(|(name, _)| property.is_named(name)) {
-        components.iter().for_each(|value| contact.add(*field, value));
-    } else if let Some((_, fields)) = STRUCTURED.iter().find(|(name, _)| property.is_named(name)) {
+fn read(line: &Line, contact: &mut Contact) {
+    let components = || Property(line).components();
+    if let Some((_, field)) = SIMPLE.iter().find(|(name, _)| line.name == *name) {
+        components().iter().for_each(|value| contact.add(*field, value));
+    } else if let Some((_, fields)) = STRUCTURED.iter().find(|(name, _)| line.name == *name) {
         let fields = fields.iter().chain(std::iter::repeat(&Field::Other));
-        fields.zip(&components).for_each(|(field, value)| contact.add(*field, value));
-    } else if property.is_named("TEL") {
-        let has = |name: &str| property.parameter("TYPE").any(|kind| kind.eq_ignore_ascii_case(name));
-        let field = PHONES.iter().find(|(name, _)| has(name)).map_or(Field::Phone, |(_, field)| *field);
-        components.iter().for_each(|number| contact.add(field, number.trim_start_matches("tel:")));
-    } else if property.is_named(KIND) {
-        contact.kind = if components == ["group"] { Kind::Group } else { Kind::Room };
-    } else if property.is_named("PHOTO") {
-        let data = property.0.values.first().and_then(VCardValue::as_binary);
-        contact.photo = data.map(|image| image.data.clone()).filter(|image| image.starts_with(b"\xff\xd8"));
+        fields.zip(components()).for_each(|(field, value)| contact.add(*field, &value));
+    } else if line.name == "TEL" {
+        let field = PHONES.iter().find(|(name, _)| line.has("TYPE", name)).map_or(Field::Phone, |(_, field)| *field);
+        let number = line.text();
+        contact.add(field, media::after_scheme(&number, "tel:").unwrap_or(&number));
+    } else if line.name == KIND {
+        contact.kind = if line.value == "group" { Kind::Group } else { Kind::Room };
+    } else if line.name == "PHOTO" && contact.photo.is_none() {
+        contact.photo = media::content(line).filter(|image| image.starts_with(b"\xff\xd8"));
     }
 }
 
-fn entry<'v>(name: &str, values: impl IntoIterator<Item = &'v str>) -> VCardEntry {
-    use calcard::common::IanaParse;
-    let name = VCardProperty::parse(name.as_bytes()).unwrap_or_else(|| VCardProperty::Other(name.to_owned()));
-    VCardEntry::new(name).with_values(values.into_iter().map(|value| VCardValue::Text(value.to_owned())).collect())
+fn line<'v>(name: &str, components: impl IntoIterator<Item = &'v str>) -> Line {
+    let is_uri = matches!(name, "URL" | "UID");
+    let escaped = |text| if is_uri { escape(text).replace("\\,", ",").replace("\\;", ";") } else { escape(text) };
+    Line::new(name, components.into_iter().map(escaped).collect::<Vec<_>>().join(";"))
 }
 
-fn typed(entry: VCardEntry, kind: &str) -> VCardEntry {
-    entry.with_param(VCardParameter::typ(VCardParameterValue::Text(kind.to_owned())))
+fn typed(mut line: Line, kind: &str) -> Line {
+    line.add("TYPE", kind);
+    line
 }
 
 impl Contact {
     /// A vCard 3 with these fields.
     #[must_use]
     pub fn to_vcard(&self, uid: &str) -> String {
-        let mut entries = vec![entry("UID", [uid])];
+        let mut lines = vec![Line::new("VERSION", Version::Three.number()), line("UID", [uid])];
         for (name, field) in SIMPLE {
             let count = if field == Field::Name { 1 } else { usize::MAX };
-            entries.extend(self.all(field).take(count).map(|value| entry(name, [value])));
+            lines.extend(self.all(field).take(count).map(|value| line(name, [value])));
         }
         for (name, fields) in STRUCTURED {
             let mut values: Vec<_> =
@@ -94,23 +108,23 @@ impl Contact {
             } else if is_empty {
                 continue;
             }
-            entries.push(if name == "ADR" { typed(entry(name, values), "WORK") } else { entry(name, values) });
+            lines.push(if name == "ADR" { typed(line(name, values), "WORK") } else { line(name, values) });
         }
         for (kind, field) in PHONES {
-            entries.extend(self.all(field).map(|number| typed(entry("TEL", [number]), kind)));
+            lines.extend(self.all(field).map(|number| typed(line("TEL", [number]), kind)));
         }
-        entries.extend(match self.kind {
+        lines.extend(match self.kind {
             Kind::Person => None,
-            Kind::Group => Some(entry(KIND, ["group"])),
-            Kind::Room => Some(entry(KIND, ["room"])),
+            Kind::Group => Some(line(KIND, ["group"])),
+            Kind::Room => Some(line(KIND, ["room"])),
         });
-        let image = |data: &Vec<u8>| {
-            VCardValue::Binary(Data { content_type: Some("image/jpeg".to_owned()), data: data.clone() })
-        };
-        entries.extend(self.photo.iter().map(|photo| VCardEntry::new(VCardProperty::Photo).with_value(image(photo))));
-        let mut text = String::new();
-        // Writing to a string does not fail.
-        calcard::vcard::VCard { entries }.write_to(&mut text, VCardVersion::V3_0).ok();
-        text
+        if let Some(photo) = &self.photo {
+            let mut line = Line::new("PHOTO", BASE64_STANDARD.encode(photo));
+            line.add("ENCODING", "b");
+            lines.push(typed(line, "JPEG"));
+        }
+        // Without it, Outlook reads a saved card in the code page of Windows.
+        lines.iter_mut().filter(|line| !line.value.is_ascii()).for_each(|line| line.add("CHARSET", "UTF-8"));
+        write(&lines)
     }
 }

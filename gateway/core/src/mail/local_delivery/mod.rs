@@ -15,6 +15,7 @@
 mod copies;
 mod forwarding;
 mod keys;
+mod log;
 mod lookup;
 mod request;
 mod result;
@@ -26,6 +27,7 @@ pub use self::{
     copies::{Copies, Recipient, SPAM_FIELD, Source, deliver_to, recipient_prefix},
     forwarding::{ForwardedRecipient, LoopCheck, destination_of, forwarded_options, origin_of, sender_to_look_up},
     keys::{duplicate_key, forwarding_key, once_key, queued_delivery_key},
+    log::logged_addresses,
     lookup::{Lookup, Undeliverable, is_role, quota_account},
     request::Request,
     result::{CopyResult, Deferral, copy_result},

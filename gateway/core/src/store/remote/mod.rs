@@ -65,6 +65,11 @@ const CLOCK_STEP: Duration = Duration::from_secs(2);
 /// Topics without watchers are removed at this interval, in ticks.
 const SWEEP_TICKS: u32 = 30;
 
+/// The metadata of a watch stream that has the gateway's profile. Stores of earlier releases ignore it.
+pub const PROFILE_KEY: &str = "securanet-profile-bin";
+/// In base64 it must fit into the 16 KiB that a store accepts for the headers of a request.
+pub const PROFILE_BYTES_MAX: usize = 8 * 1024;
+
 /// The stores of the cluster.
 pub struct RemoteStore {
     link: Link,
@@ -97,6 +102,13 @@ impl RemoteStore {
     /// [`LinkError::Address`]; then nothing is changed.
     pub fn set_stores(&self, addresses: &[String]) -> Result<(), LinkError> {
         self.stores.set(addresses, |address| StoreNode::new(&self.link, address).map(Arc::new))
+    }
+
+    /// Sets the description of this gateway that the stores get with each connection. Call it before the connections are
+    /// maintained. Returns `false` if it is longer than [`PROFILE_BYTES_MAX`], or if one is set already.
+    #[must_use]
+    pub fn set_profile(&self, profile: Vec<u8>) -> bool {
+        profile.len() <= PROFILE_BYTES_MAX && self.stores.profile.set(profile).is_ok()
     }
 
     /// Sets the stores in this gateway's site, which are preferred for requests and mail.
@@ -194,7 +206,9 @@ impl WatchTasks {
         while self.tasks.try_join_next().is_some() {}
         for _ in self.by_place.len()..stores.places() {
             let at = topics.add_store();
-            let task = stores.at(at).map(|node| self.tasks.spawn(watch_stream::run(at, node, topics.clone())));
+            let task = stores.at(at).map(|node| {
+                self.tasks.spawn(watch_stream::run(at, node, topics.clone(), stores.profile.get().cloned()))
+            });
             self.by_place.push(task);
         }
         for (at, task) in self.by_place.iter_mut().enumerate() {

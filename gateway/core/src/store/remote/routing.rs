@@ -38,6 +38,8 @@ pub(crate) struct Stores {
     leaders: Mutex<HashMap<GroupId, usize>>,
     /// Change counter of the list.
     changes: watch::Sender<u64>,
+    /// What each watch stream tells its store about this gateway.
+    pub(super) profile: std::sync::OnceLock<Vec<u8>>,
 }
 
 #[derive(Default)]

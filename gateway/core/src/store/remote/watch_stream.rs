@@ -15,9 +15,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status};
+use tonic::{Request, Status, metadata::MetadataValue};
 
 use super::{
+    PROFILE_KEY,
     node::{StoreNode, with_causes},
     topics::Topics,
 };
@@ -33,12 +34,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const WISHES_UNDER_WAY: usize = 64;
 
 /// Maintains the stream of the store at this position forever.
-pub(crate) async fn run(at: usize, node: Arc<StoreNode>, topics: Arc<Topics>) {
+pub(crate) async fn run(at: usize, node: Arc<StoreNode>, topics: Arc<Topics>, profile: Option<Vec<u8>>) {
     let mut reported = None;
     let mut pause = PAUSE_MIN;
     loop {
         let mut stream = Stream { at, node: &node, topics: &topics, waiting: VecDeque::new() };
-        let ended = stream.run().await;
+        let ended = stream.run(profile.as_deref()).await;
         topics.disconnected(at);
         if node.is_reachable() {
             node.set_reachable(false);
@@ -62,9 +63,12 @@ struct Stream<'a> {
 
 impl Stream<'_> {
     /// Runs one stream to its end; returns the reason.
-    async fn run(&mut self) -> String {
+    async fn run(&mut self, profile: Option<&[u8]>) -> String {
         let (up, wishes) = mpsc::channel::<WatchRequest>(WISHES_UNDER_WAY);
-        let request = Request::new(ReceiverStream::new(wishes));
+        let mut request = Request::new(ReceiverStream::new(wishes));
+        if let Some(profile) = profile {
+            request.metadata_mut().insert_bin(PROFILE_KEY, MetadataValue::from_bytes(profile));
+        }
         let mut client = self.node.requests();
         let mut events = match timeout(OPEN_PATIENCE, client.watch(request)).await {
             Ok(Ok(response)) => response.into_inner(),

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use self::publish::Publish;
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_table, read_password, say, text},
+    terminal::{print_json, print_rows, read_password, say, text},
 };
 
 /// Actions on sources.
@@ -31,11 +31,18 @@ pub(crate) enum Source {
     /// Change a source. A repeatable option replaces all earlier values; an empty value removes an optional setting.
     Set(Box<SourceSettings>),
     /// List the sources.
-    List,
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Show a source, its problems and its conflicts.
     Show {
         /// Name of the source.
         name: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Show each step of a login. With a user, the password is read; an empty one skips that step.
     Test {
@@ -167,7 +174,7 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
             api.json(Method::PATCH, &path(&settings.name), Some(body(&settings)?)).await?;
             say!("source {} changed", settings.name);
         }
-        Source::List => {
+        Source::List { json } => {
             let columns = [
                 ("source", "name"),
                 ("kind", "kind"),
@@ -175,9 +182,10 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
                 ("base", "base"),
                 ("has", "last_run.summary"),
             ];
-            print_table(&columns, &api.rows("/v1/sources").await?);
+            print_rows(&columns, api.rows("/v1/sources").await?, json);
         }
-        Source::Show { name } => show(&api.get(&path(&name)).await?),
+        Source::Show { name, json: true } => print_json(&api.get(&path(&name)).await?),
+        Source::Show { name, json: false } => show(&api.get(&path(&name)).await?),
         Source::Test { name, user } => test(api, &name, user).await?,
         Source::Sync { name, dry_run: true, .. } => {
             print_run(&api.get(&format!("{}/sync", path(&name))).await?, "would be made")?

@@ -19,6 +19,7 @@ pub(crate) enum Group {
     /// Rebuild Raft groups that have lost their majority for good, from the data of this store.
     ///
     /// Also for a node that runs alone and refuses to start because its log has lost its end: it continues with the rest.
+    /// With --restored, for a data directory that was restored from a backup.
     ///
     /// Stop this store first, and leave the other surviving stores running. The command shows which data may be lost, and
     /// asks for confirmation.

@@ -3,13 +3,15 @@
 use std::net::IpAddr;
 
 use anyhow::{Context, ensure};
+use ipnet::IpNet;
 use securanet_delivery::dns::Dns;
 use securanet_inspection::sender::Finding;
 
+use super::gateway;
 use crate::{
     api::{AdminApi, escape},
-    config::{Config, inspection::gateway_names},
-    status::domain_check::{PublishedKey, addresses_of, findings},
+    config::Config,
+    status::domain_check::{Egress, PublishedKey, assumed_addresses, findings, is_large, needs_assumption},
     terminal::text,
 };
 
@@ -17,16 +19,14 @@ pub(crate) async fn run(api: &AdminApi, config: &Config, name: &str, given: Vec<
     let domain = text(&api.get(&format!("/v1/domains/{}", escape(name))).await?["name"]);
     let keys = api.rows(&format!("/v1/domains/{}/dkim", escape(&domain))).await?;
     let dns = Dns::new(&config.delivery.dns).context("delivery.dns")?;
-    let addresses =
-        if given.is_empty() { addresses_of(&gateway_names(config), &dns).await? } else { given.into_iter().collect() };
+    let egress = egress(api, config, &dns, given).await?;
     let keys = keys.iter().filter(|key| key["state"] != "retired").map(|key| PublishedKey {
         selector: text(&key["selector"]),
         name: text(&key["record_name"]),
         record: text(&key["record_value"]),
         is_active: key["state"] == "active",
     });
-    let findings =
-        findings(&dns, &domain, &keys.collect::<Vec<_>>(), &addresses, &config.delivery.client.helo_name).await;
+    let findings = findings(&dns, &domain, &keys.collect::<Vec<_>>(), &egress).await;
     for (subject, finding) in &findings {
         match finding {
             Finding::Met => println!("ok           {subject}"),
@@ -41,4 +41,22 @@ pub(crate) async fn run(api: &AdminApi, config: &Config, name: &str, given: Vec<
         findings.len()
     );
     Ok(())
+}
+
+/// The senders to check. Notes about what is assumed or left out go to standard error.
+async fn egress(api: &AdminApi, config: &Config, dns: &Dns, given: Vec<IpAddr>) -> anyhow::Result<Egress> {
+    if !given.is_empty() {
+        let networks = given.into_iter().map(IpNet::from).collect();
+        return Ok(Egress { networks, helo: config.delivery.client.helo_name.clone(), ..Egress::default() });
+    }
+    let gateway = gateway::profile(api, config).await?;
+    let mut egress = Egress::configured(&gateway)?;
+    if needs_assumption(&gateway) {
+        egress.networks.extend(assumed_addresses(&gateway, dns).await?.into_iter().map(IpNet::from));
+        eprintln!("checking the gateways' own addresses; if mail leaves from others, set delivery.egress_addresses");
+    }
+    for network in egress.networks.iter().filter(|network| is_large(network)) {
+        eprintln!("{network} is large: SPF is checked for its first and last address, PTR only with --address");
+    }
+    Ok(egress)
 }

@@ -1,6 +1,8 @@
 //! `securanet domain`
 
 mod check;
+mod gateway;
+pub(crate) mod postmaster;
 mod records;
 
 use std::path::Path;
@@ -9,6 +11,7 @@ use clap::Subcommand;
 use hyper::Method;
 use serde_json::json;
 
+use self::postmaster::warn_of_new_postmaster;
 use crate::{
     api::{AdminApi, escape},
     cli::accounts::quota::{QuotaArgs, quota},
@@ -25,8 +28,12 @@ pub(crate) enum Domain {
         name: String,
     },
     /// List all domains.
-    List,
-    /// Print the DNS records of a domain for this node's listeners: MX, SPF, DMARC, DKIM, and those for mail programs.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print the DNS records of a domain for the gateways' listeners: MX, SPF, DMARC, DKIM, and those for mail programs.
     Dns {
         /// Domain name.
         name: String,
@@ -35,8 +42,8 @@ pub(crate) enum Domain {
     Check {
         /// Domain name.
         name: String,
-        /// An address from which other servers see your mail come; repeat for several. Default: the addresses of the
-        /// host names of the gateways.
+        /// An address from which other servers see your mail come; repeat for several. Default:
+        /// `delivery.egress_addresses`, or the addresses of the host names of the gateways.
         #[arg(long)]
         address: Vec<std::net::IpAddr>,
     },
@@ -66,9 +73,13 @@ pub(crate) async fn domain(config_file: &Path, action: Domain) -> anyhow::Result
             let made = api.json(Method::POST, "/v1/domains", Some(json!({ "name": name }))).await?;
             say!("domain {} added", text(&made["name"]));
         }
-        Domain::Dns { name } => records::print(&api, &Config::load(config_file)?, &name).await?,
+        Domain::Dns { name } => {
+            let gateway = gateway::profile(&api, &Config::load(config_file)?).await?;
+            records::print(&api, &gateway, &name).await?;
+        }
         Domain::Check { name, address } => check::run(&api, &Config::load(config_file)?, &name, address).await?,
-        Domain::List => {
+        Domain::List { json: true } => println!("{}", serde_json::to_string_pretty(&api.rows("/v1/domains").await?)?),
+        Domain::List { json: false } => {
             let columns = [
                 ("domain", "name"),
                 ("shown as", "display_name"),
@@ -81,7 +92,8 @@ pub(crate) async fn domain(config_file: &Path, action: Domain) -> anyhow::Result
         Domain::Set { name, catch_all, quota: limits } => {
             let given = limits.quota_bytes.is_some() || limits.quota_messages.is_some();
             let change = json!({ "catch_all": catch_all, "quota": given.then(|| quota(&limits)) });
-            api.json(Method::PATCH, &format!("/v1/domains/{}", escape(&name)), Some(change)).await?;
+            let path = format!("/v1/domains/{}", escape(&name));
+            warn_of_new_postmaster(&api, api.json(Method::PATCH, &path, Some(change))).await?;
             say!("domain {name} changed");
         }
         Domain::Remove { name } => {

@@ -15,7 +15,6 @@ use securanet_wire::enrolment::{
         enrolment_server::{self, EnrolmentServer},
     },
 };
-use tokio::net::TcpListener;
 use tonic::{Request, Response, Status, service::Routes};
 
 use crate::{
@@ -72,7 +71,7 @@ pub(super) async fn announce_empty(
     let is_open = settings.bootstrap_end().is_some_and(|end| Timestamp::now() < end);
     let own = cluster.advertised().filter(|own| is_open && settings.initial_stores.contains(own));
     let Some((address, listen)) = own.zip(cluster.address) else { return Ok(()) };
-    let socket = TcpListener::bind(listen).await;
+    let socket = securanet_gateway::listener::socket::listen(listen);
     let socket = socket.with_context(|| format!("cannot listen on cluster.address {listen}: choose another one"))?;
     let service = EnrolmentServer::new(EmptyStore { settings: settings.clone(), address });
     let joining = Some(Routes::new(service.max_decoding_message_size(MESSAGE_BYTES_MAX)));

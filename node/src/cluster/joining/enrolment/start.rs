@@ -1,7 +1,7 @@
 //! The start of a node that is not a member yet: it waits until it can join its cluster, or create it.
 //!
-//! A store does this only with an empty data directory. A gateway does it at each start, because it leaves the cluster when it
-//! stops. The node does not exit while it waits: its log and `/startedz` say what for.
+//! A store does this only with an empty data directory, or that of a single node without mail. A gateway does it at each start,
+//! because it leaves the cluster when it stops. The node does not exit while it waits: its log and `/startedz` say what for.
 
 use std::time::Duration;
 
@@ -20,7 +20,13 @@ use tokio::time::{sleep, timeout};
 
 use super::bootstrap::{self, Introduced};
 use crate::{
-    cluster::{call::call_error, joining::join, membership::DataDirectory},
+    cluster::{
+        call::call_error,
+        joining::{
+            join,
+            single_node::{self, SingleNode},
+        },
+    },
     config::{
         Config,
         enrolment::{Enrolment, read_secret},
@@ -37,9 +43,10 @@ const INTRODUCTION_PATIENCE: Duration = Duration::from_secs(2);
 /// Returns when the node is a member of its cluster; at once without `[enrolment]`.
 pub(crate) async fn until_member(config: &Config, startup: &Startup) -> anyhow::Result<()> {
     let (Some(settings), Some(cluster)) = (&config.enrolment, &config.cluster) else { return Ok(()) };
-    if config.data_directory.as_deref().map(DataDirectory::read).transpose()?.flatten().is_some() {
+    if config.data_directory.as_deref().map_or(Ok(false), single_node::is_member)? {
         return Ok(());
     }
+    let single_node = SingleNode::inspect(config).await?;
     let node = NewNode { config, cluster, settings, startup };
     let folder = cluster.folder(config)?;
     // A store that has found a cluster must no longer claim to be empty: its listener ends before it joins.
@@ -59,6 +66,10 @@ pub(crate) async fn until_member(config: &Config, startup: &Startup) -> anyhow::
         match node.enrol().await {
             Ok(welcome) => {
                 tracing::info!(node = %cluster.node, "cluster joined");
+                if let Some(single_node) = single_node {
+                    let notice = single_node.move_aside()?;
+                    tracing::warn!(notice, "data of the single node moved");
+                }
                 return join::save_membership(config, &welcome);
             }
             Err(error) => startup.waits(format!("waiting to join the cluster: {error:#}")),

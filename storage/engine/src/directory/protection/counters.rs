@@ -4,17 +4,21 @@ use securanet_model::{
     UnixMillis,
     protection::{Batch, COUNTERS_MAX, Counter, FEEDS, ROWS_MAX, Window},
     record,
+    sending::Network,
 };
 
 use super::{super::nodes::too_many, Failure, bans, restrictions};
 use crate::{
     EngineError,
     recent::{Kind, Recent},
-    tx::Tx,
+    tx::{ReadView, Tx},
 };
 
 /// The ids of the batches of the last hour.
 const BATCHES: Recent<()> = Recent::new(Kind::Batches as u8, 3_600_000, 100_000);
+
+/// Load balancers have few addresses, and the status names only some.
+const HIDING_MAX: usize = 100;
 
 pub(super) const fn of_feed(feed: usize) -> Recent<(Counter, Window)> {
     Recent::new(Kind::Counters as u8 + feed.to_le_bytes()[0], Counter::PERIOD_MILLIS[feed], COUNTERS_MAX)
@@ -59,4 +63,21 @@ pub(super) fn reset(tx: &mut Tx<'_>, clock: UnixMillis, counter: Counter) -> Res
         Some(_) => rows.put(tx, clock, &key, &(counter, Window::default())),
         None => Ok(()),
     }
+}
+
+/// The addresses that hide clients, counted in the slot of this time or later.
+pub(super) fn hidden_clients(view: &ReadView<'_>, since: UnixMillis) -> Result<Vec<Network>, EngineError> {
+    let any = Counter::HiddenClients(Network::around([0; 4].into(), (0, 0)));
+    // A key begins with the record's version and the counter's variant.
+    let variant = &record::encode(&any)[..2];
+    let mut found = Vec::new();
+    of_feed(any.feed()).visit(view, variant, |_, (counter, window): (Counter, Window)| {
+        let Counter::HiddenClients(network) = counter else { return false };
+        let first = counter.slot(since);
+        if window.slots(first).any(|(slot, count)| slot >= first && count > 0) {
+            found.push(network);
+        }
+        found.len() < HIDING_MAX
+    })?;
+    Ok(found)
 }

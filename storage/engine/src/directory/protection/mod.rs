@@ -60,6 +60,7 @@ pub(super) fn answer(view: &ReadView<'_>, query: &ProtectionQuery) -> Result<Pro
         }
         Q::DmarcReportsDue(now) => A::DmarcReportsDue(dmarc_reports::due(view, *now)?),
         Q::DmarcReport(day, domain) => A::DmarcReport(dmarc_reports::get(view, *day, domain)?),
+        Q::HiddenClients(since) => A::HiddenClients(counters::hidden_clients(view, *since)?),
     })
 }
 

@@ -52,11 +52,7 @@ fn entry(view: &ReadView<'_>, address: &Address, row: AddressRow) -> Result<Opti
     if matches!(row, AddressRow::Alias | AddressRow::Elsewhere) || rows::owner(view, address)?.is_some() {
         return Ok(None);
     }
-    let alias = |reference: references::Reference| match reference.by {
-        Referrer::Alias(alias) => Some(alias),
-        _ => None,
-    };
-    let aliases = references::to(view, address)?.into_iter().filter_map(alias).take(ALIASES_MAX).collect();
+    let aliases = aliases_of(view, address)?;
     let list =
         LocalEntry { address: address.clone(), account: None, display_name: String::new(), aliases, details: None };
     let AddressRow::Account(id) = row else { return Ok(Some(list)) };
@@ -68,4 +64,13 @@ fn entry(view: &ReadView<'_>, address: &Address, row: AddressRow) -> Result<Opti
         details,
         ..list
     }))
+}
+
+/// The aliases that lead directly to an address.
+pub(in crate::directory) fn aliases_of(view: &ReadView<'_>, address: &Address) -> Result<Vec<Address>, EngineError> {
+    let alias = |reference: references::Reference| match reference.by {
+        Referrer::Alias(alias) => Some(alias),
+        _ => None,
+    };
+    Ok(references::to(view, address)?.into_iter().filter_map(alias).take(ALIASES_MAX).collect())
 }

@@ -18,7 +18,10 @@ use securanet_model::{
     source::{MailSender, SourceAnswer, SourceCommand, SourceName, SourceQuery, SyncChange},
 };
 
-pub(super) use self::links::{cache_verifier, forget_account, link_of, receives_mail};
+pub(super) use self::{
+    links::{cache_verifier, forget_account, link_of, receives_mail},
+    local::aliases_of,
+};
 use super::{Failure, Outcome, accounts, addresses};
 use crate::{
     EngineError,
@@ -105,6 +108,7 @@ pub(super) fn check_not_managed(view: &ReadView<'_>, command: &DirectoryCommand)
     let managed = match command {
         C::DeleteAlias { address } | C::DeleteList { address } => managed_address(view, address)?,
         C::PutList(list) | C::PutListAnywhere(list) => managed_address(view, &list.address)?,
+        C::SetListMember { list, .. } => managed_address(view, list)?,
         C::SetPassword { account, password: Some(_) } => {
             link_of(view, *account)?.map(|link| ("the password".to_owned(), link.source))
         }

@@ -99,7 +99,7 @@ use securanet_model::{
 use self::rows::{Counters, Keys};
 use crate::{
     EngineError,
-    counter_jump::JUMP,
+    counter_jump::Jump,
     keys::Table,
     tx::{ReadView, Tx},
 };
@@ -141,11 +141,11 @@ pub(crate) fn apply(
 
 /// Recovers a queue that was rebuilt from one replica. Workers may hold recipients and leases that it does not know, so
 /// their numbers must not be reused.
-pub(crate) fn recover(tx: &mut Tx<'_>, clock: UnixMillis) -> Result<(), EngineError> {
+pub(crate) fn recover(tx: &mut Tx<'_>, clock: UnixMillis, jump: Jump) -> Result<(), EngineError> {
     let mut change = change::Change::open(tx, clock)?;
     let counters = &mut change.counters;
-    counters.next_item = counters.next_item.saturating_add(JUMP);
-    counters.next_epoch = counters.next_epoch.saturating_add(JUMP);
+    counters.next_item = jump.large(counters.next_item);
+    counters.next_epoch = jump.large(counters.next_epoch);
     if counters.items == 0 {
         counters.oldest = counters.next_item;
     }

@@ -4,8 +4,8 @@
 //! state: a store that responds is not lost and may have newer data. [`assess`] then decides for each group, without I/O. The
 //! operator confirms with a phrase that names the nodes to remove.
 //!
-//! A store whose log has lost its end ([`damage`]) is recovered only if no other store has the data. A node that runs alone
-//! has no other store ([`alone`]).
+//! A store whose log has lost its end ([`damage`]) or was restored from a backup is recovered only if no other store has the
+//! data. A node that runs alone has no other store ([`alone`]).
 
 mod alone;
 #[cfg(test)]
@@ -16,6 +16,7 @@ use std::{
     io::{BufRead, IsTerminal},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context, bail};
@@ -27,7 +28,7 @@ use securanet_gateway::{
 };
 use securanet_raft::{
     LostWrites, Stores,
-    recover::{Consent, ReplicaSummary, recover as write, survey},
+    recover::{Consent, ReplicaSummary, survey},
 };
 use serde_json::{Value, json};
 
@@ -52,6 +53,9 @@ pub(crate) struct Recover {
     /// Confirmation phrase, for scripts: "remove" and the names of all nodes that do not respond.
     #[arg(long, value_name = "PHRASE")]
     pub(crate) consent: Option<String>,
+    /// The data directory was restored from a backup: make sure that no UID or id that was assigned since then is used again.
+    #[arg(long, conflicts_with = "group")]
+    pub(crate) restored: bool,
 }
 
 /// Whether and where a group can be recovered.
@@ -114,7 +118,7 @@ fn assess(holding: &ReplicaSummary, own: &str, reports: &Reports) -> Assessment 
 pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::Result<()> {
     let config = Config::load(config_file)?;
     let Some(cluster) = &config.cluster else {
-        return alone::recover(config_file, &config, arguments.consent.as_deref());
+        return alone::recover(config_file, &config, arguments).await;
     };
     let data = config.data_directory.as_deref().context("a gateway has no data: run this on a store")?;
     check_user(data)?;
@@ -123,8 +127,15 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     let stores = open_stopped(data, &config)?;
     let folder = cluster.folder(&config)?;
     let node_list = Arc::new(NodeList::load(&folder, cluster.reach.clone())?);
+    let mut holdings = survey(&stores, (0..=made.shards).map(GroupId::new))?;
+    for holding in &mut holdings {
+        holding.has_lost_writes |= arguments.restored;
+    }
+    let own = cluster.node.as_str();
+    let others: BTreeSet<String> =
+        holdings.iter().flat_map(|holding| &holding.members).map(|(_, node, _)| node.clone()).collect();
     let credentials = Files::in_directory(&folder).credentials()?;
-    if credentials.left_seconds() <= 0 {
+    if credentials.left_seconds() <= 0 && others.iter().any(|node| node != own) {
         bail!(
             "this store's certificate has expired, so other stores would not respond and all would seem lost. Start the store, \
              which renews the certificate at once, stop it, and run this command again"
@@ -134,10 +145,6 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     let peers = LinkPeers::new(cluster.site.clone(), node_list.clone());
     peers.set_link(link.clone());
 
-    let holdings = survey(&stores, (0..=made.shards).map(GroupId::new))?;
-    let own = cluster.node.as_str();
-    let others: BTreeSet<String> =
-        holdings.iter().flat_map(|holding| &holding.members).map(|(_, node, _)| node.clone()).collect();
     let reports = reports::request(&peers, others.into_iter().filter(|node| node != own)).await;
     let assessments: Vec<Assessment> = holdings.iter().map(|holding| assess(holding, own, &reports)).collect();
     println!("node {own} at site {} of cluster {}", cluster.site, link.identity().cluster);
@@ -145,7 +152,7 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     let rows: Vec<Value> = holdings.iter().zip(&assessments).map(|(holding, found)| row(holding, found)).collect();
     print_table(&COLUMNS, &rows);
     let lost_writes = stores.lost_writes();
-    if lost_writes.is_some() {
+    if lost_writes.is_some() || arguments.restored {
         check_damaged(&assessments, arguments, own)?;
     }
 
@@ -154,29 +161,53 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
         assessments.iter().filter_map(|found| if let Assessment::Here(consent) = found { Some(consent) } else { None });
     let mut consents: Vec<Consent> = here.filter(chosen).cloned().collect();
     if consents.is_empty() {
-        bail!("no group can or must be recovered here; nothing was changed");
+        return nothing_to_recover(arguments.consent.as_deref(), &node_list);
     }
     // The directory group records the removal of all lost nodes, whichever groups they were in.
     let lost: BTreeSet<String> = consents.iter().flat_map(|consent| consent.lost.clone()).collect();
     let directory = consents.iter_mut().find(|consent| consent.group == GroupId::DIRECTORY);
     let has_directory = directory.map(|directory| directory.lost.clone_from(&lost)).is_some();
     print_losses(&holdings, &consents, &lost, lost_writes);
-    check_consent(arguments.consent.as_deref(), &lost.iter().cloned().collect::<Vec<_>>().join(" "))?;
+    // A restore has lost its changes already.
+    if !arguments.restored || !lost.is_empty() || lost_writes.is_some() {
+        check_consent(arguments.consent.as_deref(), &lost.iter().cloned().collect::<Vec<_>>().join(" "))?;
+    }
 
     // This comes first: from here on this store refuses the lost nodes, even if the recovery is interrupted or a directory
     // group that still had its majority lists them.
     node_list.remove_lost(&lost)?;
-    write(&stores, &consents, made.shards, clock::now())?;
+    write(&stores, &consents, made.shards).await?;
     print_next_steps(config_file, &consents, &lost, has_directory);
+    print_checks(&config);
     Ok(())
 }
 
-/// Refuses to recover a store with a damaged log if other stores have the data, or only some of its groups: the others would
-/// run again with what is left of their logs.
+/// Writes the recovery. UIDVALIDITY counts seconds, so this returns only in the next one: a later recovery of the same copy then
+/// assigns greater values.
+async fn write(stores: &Stores, consents: &[Consent], shards: u32) -> anyhow::Result<()> {
+    let now = clock::now();
+    securanet_raft::recover::recover(stores, consents, shards, now)?;
+    tokio::time::sleep(Duration::from_millis(1000 - now.get() % 1000)).await;
+    Ok(())
+}
+
+/// Succeeds only if this consent was given before, and its recovery is complete: a script or a container may run again.
+fn nothing_to_recover(consent: Option<&str>, node_list: &NodeList) -> anyhow::Result<()> {
+    let removed: Vec<String> = node_list.removed_by_recovery().into_iter().map(String::from).collect();
+    if removed.is_empty() || consent.is_none_or(|given| check_consent(Some(given), &removed.join(" ")).is_err()) {
+        bail!("no group can or must be recovered here; nothing was changed");
+    }
+    println!("This store is recovered already, and nodes {} are removed. Start it.", removed.join(", "));
+    Ok(())
+}
+
+/// Refuses to recover a store with a damaged or restored log if other stores have the data, or only some of its groups:
+/// the others would run again with what is left of their logs.
 fn check_damaged(assessments: &[Assessment], arguments: &Recover, own: &str) -> anyhow::Result<()> {
     if assessments.iter().any(|found| !matches!(found, Assessment::Here(_))) {
+        let state = if arguments.restored { "restored from a backup" } else { "damaged" };
         bail!(
-            "the log of this store is damaged, and other stores have the data; nothing was changed. {}",
+            "the log of this store is {state}, and other stores have the data; nothing was changed. {}",
             damage::replacement(own)
         );
     }
@@ -310,8 +341,10 @@ fn print_next_steps(config_file: &Path, consents: &[Consent], lost: &BTreeSet<St
             "The directory group (group 0) still has its majority: this store removes nodes {lost} from it when it runs."
         );
     }
-    println!(
-        "Then add stores (`securanet node token`) until `securanet status` shows that the cluster survives any node."
-    );
+}
+
+fn print_checks(config: &Config) {
+    let how = if config.enrolment.is_some() { "with empty data directories" } else { "(`securanet node token`)" };
+    println!("Then add stores {how} until `securanet status` shows that the cluster survives any node.");
     println!("Recent changes of accounts may be lost: check `securanet account list`.");
 }

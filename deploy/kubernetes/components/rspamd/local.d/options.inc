@@ -1,0 +1,1 @@
+soft_reject_on_timeout = true;

@@ -48,7 +48,6 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("rocksdb", &["securanet-kv"]),
     ("hickory-resolver", &["securanet-dns"]),
     ("mail-auth", &["securanet-inspection"]),
-    ("calcard", &["securanet-gateway"]),
     ("quick-xml", &["securanet-dav", "securanet-web"]),
 ];
 

@@ -6,13 +6,13 @@
 use std::{
     cell::Cell,
     fs::File,
-    io::{self, BufReader, Cursor, Read},
+    io::{self, BufRead, BufReader, Cursor, Read},
     path::Path,
     rc::Rc,
 };
 
 use anyhow::{anyhow, bail, ensure};
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use securanet_gateway::mail::visible::visible;
 use tar::{Archive, Entry, EntryType, Header};
 
@@ -61,6 +61,34 @@ fn failure(error: io::Error) -> anyhow::Error {
     }
 }
 
+/// Decompresses all parts of a gzip stream, and skips the zeros with which bsdtar fills its last block in a pipe.
+struct Gzip(GzDecoder<Box<dyn BufRead>>);
+
+impl Read for Gzip {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.0.read(buffer)?;
+            if read > 0 || buffer.is_empty() || !skip_zeros(self.0.get_mut())? {
+                return Ok(read);
+            }
+            let empty: Box<dyn BufRead> = Box::new(io::empty());
+            let rest = std::mem::replace(self.0.get_mut(), empty);
+            self.0 = GzDecoder::new(rest);
+        }
+    }
+}
+
+/// Returns whether another byte follows the zeros.
+fn skip_zeros(bytes: &mut impl BufRead) -> io::Result<bool> {
+    loop {
+        let next = bytes.fill_buf()?.first().copied();
+        if next != Some(0) {
+            return Ok(next.is_some());
+        }
+        bytes.consume(1);
+    }
+}
+
 /// The bytes of an archive, which may not end, nor go beyond the limit.
 struct Guard {
     bytes: Box<dyn Read>,
@@ -94,7 +122,8 @@ impl Input {
     pub(super) fn open(mut bytes: Box<dyn Read>) -> anyhow::Result<Self> {
         let mut begin = first_block(&mut bytes)?;
         if begin.starts_with(GZIP) && !is_header(&begin) {
-            bytes = Box::new(MultiGzDecoder::new(Cursor::new(begin).chain(bytes)));
+            let compressed: Box<dyn BufRead> = Box::new(BufReader::new(Cursor::new(begin).chain(bytes)));
+            bytes = Box::new(Gzip(GzDecoder::new(compressed)));
             begin = first_block(&mut bytes).map_err(failure)?;
         }
         ensure!(!begin.is_empty(), "the input is empty; kubectl and docker pass it on only with -i");

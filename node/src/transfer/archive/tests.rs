@@ -59,6 +59,14 @@ fn long_paths_and_exact_times_are_read_back_with_and_without_gzip() {
 }
 
 #[test]
+fn gzip_may_have_several_parts_and_be_padded_with_zeros() {
+    let plain = archive();
+    let padded = [gzip(&plain[..700]), gzip(&plain[700..]), vec![0; 10_000]].concat();
+    assert_eq!(read(&padded).expect("read"), messages());
+    assert!(error(&[padded, vec![b'x'; 20]].concat()).contains("damaged"));
+}
+
+#[test]
 fn archive_that_is_cut_off_anywhere_is_an_error() {
     for whole in [archive(), gzip(&archive())] {
         for length in 2..whole.len() {

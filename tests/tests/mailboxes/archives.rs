@@ -133,6 +133,8 @@ fn archive_of_a_maildir_is_imported_with_its_hard_links() {
     assert_fails(&server, &format!("ln -s 3 home/Maildir/new/5; tar -cf - home {import}"), "not a regular file");
     assert_fails(&server, &format!("tar -C home/Maildir/cur -Pcf - ../new {import}"), "must not contain `..`");
     assert_fails(&server, &format!("tar -cf - key.pem {import}"), "no Maildir");
+    let sparse = "mkdir -p holes/cur; truncate -s 1M holes/cur/6; tar --sparse --format=posix -cf - holes";
+    assert_fails(&server, &format!("{sparse} {import}"), "holes/cur/6: a sparse file");
     let incomplete = "mkdir -p part/cur; echo 'UID 7' > part/securanet-incomplete.txt; tar -cf - part";
     assert_fails(&server, &format!("{incomplete} {import}"), "missing in the export: UID 7");
 }

@@ -94,7 +94,7 @@ impl Importer {
         let mut problem = |text: &str| target.summary.refused.push(format!("{path}: {text}"));
         let linked = match &member.kind {
             Kind::HardLink(earlier) => Some(self.layout.role(earlier, false)?),
-            Kind::Directory | Kind::File | Kind::Special => None,
+            Kind::Directory | Kind::File | Kind::Sparse | Kind::Special => None,
         };
         match role {
             // tar writes a file that it was given twice as a link to itself.
@@ -105,6 +105,7 @@ impl Importer {
             Role::Other => {}
             Role::Folder(folder) => drop(self.mailbox(&folder, target).await?),
             _ if member.kind == Kind::Special => problem("not a regular file; pack it with `tar --dereference`"),
+            _ if member.kind == Kind::Sparse => problem("a sparse file; unpack the archive and import the folder"),
             Role::Control(_) if linked.is_some() => problem("a hard link; pack it with `tar --hard-dereference`"),
             Role::Control(control) => self.control(control, member, target).await.with_context(|| path.clone())?,
             Role::Message { .. } if member.size_bytes() > MESSAGE_BYTES_MAX => problem("larger than 1 GiB"),

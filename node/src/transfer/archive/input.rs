@@ -177,6 +177,8 @@ pub(super) enum Kind {
     File,
     /// Has the content of the earlier member with this path.
     HardLink(Vec<u8>),
+    /// A file with holes in the pax format, whose member has only the rest.
+    Sparse,
     /// A symbolic link, a device or the like.
     Special,
 }
@@ -191,8 +193,8 @@ pub(super) struct Member<'a> {
 
 impl<'a> Member<'a> {
     fn of(mut entry: Entry<'a, Guard>) -> io::Result<Self> {
-        let path = entry.path_bytes().into_owned();
-        let kind = match entry.header().entry_type() {
+        let mut path = entry.path_bytes().into_owned();
+        let mut kind = match entry.header().entry_type() {
             EntryType::Directory => Kind::Directory,
             // The oldest format has no type for directories.
             EntryType::Regular if path.ends_with(b"/") => Kind::Directory,
@@ -212,6 +214,13 @@ impl<'a> Member<'a> {
             if extension.key_bytes() == b"mtime" {
                 let time = extension.value().ok().and_then(unix_millis);
                 modified_unix_millis = time.ok_or_else(|| io::Error::other("a member has an invalid time"))?;
+            }
+            if extension.key_bytes().starts_with(b"GNU.sparse.") {
+                kind = Kind::Sparse;
+            }
+            // The header of such a file has an invented path.
+            if extension.key_bytes() == b"GNU.sparse.name" {
+                path = extension.value_bytes().to_vec();
             }
         }
         Ok(Self { path, kind, modified_unix_millis, entry })

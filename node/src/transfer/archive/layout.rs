@@ -81,7 +81,9 @@ impl Layout {
         let below = names.strip_prefix(top.as_slice());
         let role = role_of(below.unwrap_or(&names), is_directory);
         let is_mail = matches!(role, Role::Folder(_) | Role::Message { .. });
-        self.has_folder |= is_mail;
+        // A home directory may have any directory `new` before its Maildir.
+        self.has_folder |=
+            is_mail && !matches!(&role, Role::Message { folder, is_new: true, .. } if !folder.is_empty());
         match below {
             Some(_) => Ok(role),
             None if is_mail => bail!(

@@ -140,12 +140,13 @@ fn path(text: &str) -> Vec<String> {
 
 #[test]
 fn maildir_is_found_wherever_tar_was_started() {
-    let cases: [(&[&str], &str); 12] = [
+    let cases: [(&[&str], &str); 13] = [
         (&["./", "./cur/1"], ""),
         (&["./", "./Work/Old/cur/1"], "Work/Old"),
         (&["export/", "export/.Work/cur/1"], ".Work"),
         (&["/home/ann/Maildir/", "/home/ann/Maildir/Work/cur/1"], "Work"),
         (&["ann/", "ann/.profile", "ann/Maildir/", "ann/Maildir/.Sent/cur/1"], ".Sent"),
+        (&["ann/", "ann/Documents/new/a", "ann/Maildir/", "ann/Maildir/cur/1"], ""),
         (&["home/ann/.maildir/", "home/ann/.maildir/cur/1"], ""),
         (&["._export", "export/", "export/cur/1"], ""),
         (&[".Work/", ".Work/cur/", "cur/1"], ""),

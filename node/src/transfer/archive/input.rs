@@ -20,6 +20,7 @@ const BLOCK_BYTES: usize = 512;
 /// All headers of one member, with its long names and extended attributes.
 const HEADERS_BYTES_MAX: u64 = 1 << 20;
 const GZIP: &[u8] = b"\x1f\x8b";
+const MBOX: &[u8] = b"From ";
 /// How other inputs begin, what they are, and what to do.
 const OTHER_FORMATS: [(&[u8], &str); 7] = [
     (b"\x28\xb5\x2f\xfd", "is compressed with zstd: pipe it through `zstd -dc`"),
@@ -27,14 +28,15 @@ const OTHER_FORMATS: [(&[u8], &str); 7] = [
     (b"BZh", "is compressed with bzip2: pipe it through `bzip2 -dc`"),
     (b"PK\x03\x04", "is a zip file: unpack it, and import the folder or a tar archive of it"),
     (GZIP, "is compressed twice: pipe it through `gzip -dc`"),
-    (b"From ", "is an mbox file: give the path of the uncompressed file"),
+    (MBOX, "is an mbox file: give the path of the uncompressed file"),
     (b"\xff\xfe", "was converted to UTF-16, as `>` of Windows PowerShell does: export it again in another shell"),
 ];
 
 /// Whether a regular file is to be read as an archive, rather than as an mbox file.
 pub(crate) fn is_archive(path: &Path) -> io::Result<bool> {
     let begin = first_block(&mut File::open(path)?)?;
-    Ok(begin.starts_with(GZIP) || is_header(&begin))
+    // `Input::open` says what to do with the formats that it does not read.
+    Ok(is_header(&begin) || OTHER_FORMATS.iter().any(|(magic, _)| *magic != MBOX && begin.starts_with(magic)))
 }
 
 fn first_block(input: &mut dyn Read) -> io::Result<Vec<u8>> {

@@ -6,7 +6,7 @@ use flate2::{Compression, write::GzEncoder};
 
 use super::{
     export::Output,
-    input::Input,
+    input::{Input, is_archive},
     layout::{Control, Layout, Role, levels},
 };
 
@@ -103,6 +103,15 @@ fn other_input_is_refused_with_its_cause() {
         (long_name, "larger than 1 MiB"),
     ] {
         assert!(error(&input).contains(cause), "{cause}: {}", error(&input));
+    }
+}
+
+#[test]
+fn file_in_another_packed_format_is_not_read_as_an_mbox_file() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for (content, expected) in [(b"\xfd7zXZ".to_vec(), true), (gzip(b"x"), true), (b"From ann".to_vec(), false)] {
+        std::fs::write(file.path(), &content).expect("written");
+        assert_eq!(is_archive(file.path()).expect("read"), expected, "{content:?}");
     }
 }
 

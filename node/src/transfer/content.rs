@@ -51,6 +51,17 @@ pub(crate) fn has_only_bare_lf(message: &[u8]) -> bool {
     bare_lf && previous != b'\r'
 }
 
+/// How the files begin that Dovecot compresses (gzip, zstd, xz, LZ4) or encrypts.
+const PACKED: [&[u8]; 5] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"Dovecot-LZ4\r*", b"CRYPTED\x03\x07"];
+
+/// Whether a file of a Maildir is compressed or encrypted.
+#[must_use]
+pub(super) fn is_packed(file: &[u8]) -> bool {
+    // A header field may begin with the first three bytes of bzip2.
+    let is_bzip2 = file.starts_with(b"BZh") && file.get(4..).is_some_and(|rest| rest.starts_with(b"1AY&SY"));
+    is_bzip2 || PACKED.iter().any(|magic| file.starts_with(magic))
+}
+
 /// Identifies a content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Digest([u8; 16]);
@@ -80,6 +91,16 @@ mod tests {
         let (out, counted) = to_crlf(b"a\nb\r\nc\rd\0e\r");
         assert_eq!(out, b"a\r\nb\r\nc\r\nd?e\r\n");
         assert_eq!(counted, Substitutions { bare_cr: 2, nul: 1 });
+    }
+
+    #[test]
+    fn compressed_and_encrypted_files_are_recognised() {
+        for file in [&b"\x1f\x8b\x08"[..], b"BZh91AY&SY", b"Dovecot-LZ4\x0d\x2a\x9b\xc5", b"CRYPTED\x03\x07\x02"] {
+            assert!(is_packed(file), "{file:?}");
+        }
+        for file in [&b""[..], b"Subject: a", b"BZh9: a", b"CRYPTED: no"] {
+            assert!(!is_packed(file), "{file:?}");
+        }
     }
 
     #[test]

@@ -69,7 +69,7 @@ async fn import_maildir(source: &LocalSource<'_>, target: &mut Target) -> anyhow
                 let received_unix_millis = message.received_unix_millis;
                 let incoming =
                     Incoming { mailbox, name: message.name, flags, received_unix_millis, content, is_export };
-                target.put(&incoming).await?;
+                target.put_file(&incoming).await?;
             }
             Ok(None) => {}
             Err(error) => target.summary.refused.push(format!("{}: {error:#}", message.path.display())),

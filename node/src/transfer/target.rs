@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     account::{Account, Answer, NewMessage},
-    content::{Digest, has_only_bare_lf, to_crlf},
+    content::{Digest, has_only_bare_lf, is_packed, to_crlf},
     folder_names::Allowed,
     held::Held,
     prefix::Prefix,
@@ -201,6 +201,16 @@ impl Target {
             self.summary.substitutions.nul += substitutions.nul;
         }
         Ok(uid)
+    }
+
+    /// As [`Self::put`], for a file of a Maildir: one that only its server can read is refused.
+    pub(super) async fn put_file(&mut self, message: &Incoming) -> anyhow::Result<Option<u32>> {
+        if !message.is_export && is_packed(&message.content) {
+            let problem = "the file is compressed or encrypted; copy the account from its server with --imap";
+            self.summary.refused.push(format!("{}/{}: {problem}", message.mailbox, message.name));
+            return Ok(None);
+        }
+        self.put(message).await
     }
 
     async fn put_content(&mut self, message: &Incoming, content: &[u8], bare_lf: bool) -> anyhow::Result<Put> {

@@ -135,6 +135,10 @@ fn archive_of_a_maildir_is_imported_with_its_hard_links() {
     assert_fails(&server, &format!("tar -cf - key.pem {import}"), "no Maildir");
     let sparse = "mkdir -p holes/cur; truncate -s 1M holes/cur/6; tar --sparse --format=posix -cf - holes";
     assert_fails(&server, &format!("{sparse} {import}"), "holes/cur/6: a sparse file");
+    bash(&server, "mkdir -p packed/cur; gzip < home/Maildir/new/3 > packed/cur/7");
+    for script in [format!("tar -cf - packed {import}"), "securanet import $BOB packed".to_owned()] {
+        assert_fails(&server, &script, "INBOX/7: the file is compressed or encrypted");
+    }
     let incomplete = "mkdir -p part/cur; echo 'UID 7' > part/securanet-incomplete.txt; tar -cf - part";
     assert_fails(&server, &format!("{incomplete} {import}"), "missing in the export: UID 7");
 }

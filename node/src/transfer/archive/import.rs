@@ -187,7 +187,7 @@ impl Importer {
             received_unix_millis: Some(received_unix_millis),
             content,
         };
-        if let Some(uid) = target.put(&incoming).await? {
+        if let Some(uid) = target.put_file(&incoming).await? {
             let flags = incoming.flags.join(" ").into();
             folder.messages.insert(file.into(), Stored { uid, flags, received_unix_millis });
         }

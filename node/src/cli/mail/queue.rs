@@ -164,9 +164,14 @@ async fn list(api: &AdminApi, filter: &QueueFilter, ended: bool, limit: usize, j
         }
     }
     items.sort_by_key(|item| std::cmp::Reverse(item["queued_unix_millis"].as_u64()));
+    let has_more = after.is_some() || items.len() > limit;
+    let more = format!("there are more than {limit}: use a filter or a larger --limit");
     items.truncate(limit);
     if json {
         println!("{}", serde_json::to_string_pretty(&items)?);
+        if has_more {
+            eprintln!("{more}");
+        }
         return Ok(());
     }
     for item in &mut items {
@@ -184,8 +189,8 @@ async fn list(api: &AdminApi, filter: &QueueFilter, ended: bool, limit: usize, j
         ("last response", "last"),
     ];
     print_table(&columns, &items);
-    if after.is_some() {
-        println!("there are more than {limit}: use a filter or a larger --limit");
+    if has_more {
+        println!("{more}");
     }
     Ok(())
 }

@@ -110,6 +110,15 @@ fn other_forms_of_version_3_are_understood() {
 }
 
 #[test]
+fn text_of_version_4_has_only_the_required_escapes() {
+    let (four, three) = (r"NOTE:a; b\\; c\, d\n|TEL:1;2|ORG:A\; B;C", r"NOTE:a\; b\\\; c\, d\n|TEL:1\;2|ORG:A\; B;C");
+    assert_eq!(to_four(&named(three)), named(four));
+    assert_eq!(to_three(&named(four)), named(three));
+    assert_eq!(to_three(&named(three)), named(three));
+    assert_eq!(to_four(&named(r#"NOTE:a\: \"b\" c\\:\d|ORG:A\: B"#)), named(r#"NOTE:a: "b" c\\:\d|ORG:A: B"#));
+}
+
+#[test]
 fn version_3_has_one_name_with_five_components() {
     for (four, shown) in [
         ("FN:Team|KIND:group", "Team;;;;"),

@@ -48,6 +48,7 @@ fn to_three(mut lines: Vec<Line>) -> Vec<Line> {
         let mut companion = None;
         if fits_three(&line, &mut shown) {
             companion = line_to_three(&mut line, &mut labels);
+            values::escapes_to_three(&mut line);
         } else {
             carried::FOUR.hide(&mut line);
         }
@@ -116,6 +117,7 @@ fn to_four(mut lines: Vec<Line>) -> Vec<Line> {
     lines.retain_mut(|line| {
         let is_needed = single.adopt(line, &mut labels);
         line_to_four(line, &mut labels);
+        values::escapes_to_four(line);
         carried::parameters_to_four(line);
         is_needed
     });

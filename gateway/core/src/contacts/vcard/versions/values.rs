@@ -1,4 +1,4 @@
-//! Values whose syntax differs between the versions: names, addresses, positions, numbers, time zones and genders.
+//! Values whose syntax differs between the versions: texts, names, addresses, positions, numbers, time zones and genders.
 
 use crate::contacts::{
     from_hex, hex,
@@ -13,6 +13,8 @@ use crate::contacts::{
 const WHOLE: &str = "X-WHOLE-VALUE";
 const NAME_COMPONENTS: usize = 5;
 const ADDRESS_COMPONENTS: usize = 7;
+/// Properties whose value is a text without components.
+const TEXTS: [&str; 7] = ["FN", "NICKNAME", "NOTE", "TITLE", "ROLE", "CATEGORIES", "TEL"];
 
 fn coordinates<'a>(mut numbers: impl Iterator<Item = &'a str>) -> Option<[&'a str; 2]> {
     let mut next = || numbers.next().map(str::trim).filter(|number| number.parse::<f64>().is_ok_and(f64::is_finite));
@@ -76,6 +78,32 @@ pub(super) fn position_to_four(line: &mut Line) {
         line.take("VALUE");
         line.value = format!("geo:{}", short.replace(';', ","));
     }
+}
+
+/// Version 3 escapes each semicolon of a text.
+pub(super) fn escapes_to_three(line: &mut Line) {
+    if TEXTS.contains(&line.name.as_str()) {
+        line.value = split(&line.value, ';').collect::<Vec<_>>().join("\\;");
+    }
+}
+
+/// Removes the escapes that version 4 does not require (RFC 6350 3.4). Thunderbird shows them, and saves them as text.
+pub(super) fn escapes_to_four(line: &mut Line) {
+    let needless = match line.name.as_str() {
+        "N" | "ADR" | "ORG" => ":\"",
+        name if TEXTS.contains(&name) => ":\";",
+        _ => return,
+    };
+    let mut value = String::with_capacity(line.value.len());
+    let mut rest = line.value.chars();
+    while let Some(character) = rest.next() {
+        let escaped = if character == '\\' { rest.next() } else { None };
+        if !escaped.is_some_and(|escaped| needless.contains(escaped)) {
+            value.push(character);
+        }
+        value.extend(escaped);
+    }
+    line.value = value;
 }
 
 /// Version 4 also allows a text, so the way back needs no change.

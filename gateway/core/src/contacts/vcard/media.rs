@@ -154,6 +154,9 @@ pub(super) fn to_four(line: &mut Line) {
     let media_type = format.and_then(|format| media_type_of(&format, &line.name));
     unescape_uri(line);
     if after_scheme(&line.value, "data:").is_some() {
+        // Thunderbird shows a photo only if its scheme and media type are in lower case.
+        let header_end = line.value.find(',').unwrap_or_default();
+        line.value[..header_end].make_ascii_lowercase();
         return;
     }
     if is_encoded {

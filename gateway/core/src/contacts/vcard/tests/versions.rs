@@ -94,6 +94,7 @@ fn other_forms_of_version_3_are_understood() {
         ("BDAY:in May|X-GENDER:Female", "BDAY;VALUE=text:in May|GENDER:F"),
         ("URL;CHARSET=UTF-8:http\\://x.example/ü", "URL:http://x.example/ü"),
         ("PHOTO;ENCODING=B:/9j/|  4A==", "PHOTO:data:image/jpeg;base64,/9j/4A=="),
+        ("PHOTO;VALUE=URI:DATA:IMAGE/JPEG;BASE64\\,/9j/4A==", "PHOTO:data:image/jpeg;base64,/9j/4A=="),
         ("AGENT;VALUE=uri:mailto:a@x", "RELATED;VALUE=uri;TYPE=agent:mailto:a@x"),
         ("a.X-ABDATE:20100612|a.X-ABLABEL:_$!<Anniversary>!$_|X-ANNIVERSARY:2010-06-12", "ANNIVERSARY:20100612"),
         (

@@ -40,6 +40,9 @@ fn name_parameters(line: &mut Line) -> Option<String> {
                 Some((_, text)) => String::from_utf8_lossy(&from_quoted_printable(text.as_bytes())).into_owned(),
                 None => inner.to_owned(),
             });
+        } else if matches!(word.as_str(), "X-INTERNET" | "X-VOICE") {
+            // Android writes these standard types as it writes labels.
+            line.add("TYPE", &word[2..]);
         } else if let Some(own) = word.strip_prefix("X-").filter(|own| !own.is_empty()) {
             label = Some(own.to_owned());
         } else {

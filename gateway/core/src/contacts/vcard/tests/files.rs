@@ -72,6 +72,12 @@ fn version_2_1_becomes_version_3_with_each_line_end() {
 }
 
 #[test]
+fn standard_type_with_a_prefix_is_no_label() {
+    let file = read(&card("2.1", "FN:A|EMAIL;PREF;X-INTERNET:a@x|TEL;X-VOICE:1"));
+    assert_eq!(content(&file.cards[0].text, &["UID:", "N;", "FN:"]), "EMAIL;TYPE=PREF,INTERNET:a@x|TEL;TYPE=VOICE:1");
+}
+
+#[test]
 fn joined_files_keep_their_versions_and_encodings() {
     let valid = card("4.0", "UID:u|fn:Zoë");
     let parts = [

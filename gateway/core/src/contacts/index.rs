@@ -41,7 +41,7 @@ const UNDECOMPOSED: [(&str, &str); 25] = [
 /// The hyphens of RFC 4518 2.6.3 after folding, dashes, and what people write around an area code.
 const DIGIT_GROUPING: &str = "-\u{58a}\u{2010}\u{2012}\u{2013}\u{2212}()./";
 
-/// A text in lower case, without accents, and with spaces for control characters.
+/// A text in lower case, without accents and invisible characters (RFC 4518 2.2), and with spaces for control characters.
 #[must_use]
 pub fn fold(text: &str) -> String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
@@ -50,9 +50,9 @@ pub fn fold(text: &str) -> String {
     }
     let categories = CodePointMapData::<GeneralCategory>::new();
     let decomposed = DecomposingNormalizerBorrowed::new_nfkd().normalize_iter(text.chars());
+    let is_ignored = |c: char| matches!(categories.get(c), GeneralCategory::NonspacingMark | GeneralCategory::Format);
     // Upper case first, so that ß equals ss and both forms of sigma are equal.
-    let letters =
-        decomposed.filter(|c| categories.get(*c) != GeneralCategory::NonspacingMark).flat_map(char::to_uppercase);
+    let letters = decomposed.filter(|c| !is_ignored(*c)).flat_map(char::to_uppercase);
     let mut folded = String::with_capacity(text.len());
     for letter in letters.flat_map(char::to_lowercase).map(plain) {
         match UNDECOMPOSED.iter().find(|(letters, _)| !letter.is_ascii() && letters.contains(letter)) {

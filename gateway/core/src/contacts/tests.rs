@@ -65,3 +65,9 @@ fn letters_that_unicode_does_not_decompose_are_folded() {
         assert_eq!(fold(text), expected);
     }
 }
+
+#[test]
+fn invisible_characters_are_not_compared() {
+    assert_eq!(comparable(Field::Mobile, "\u{202a}+49\u{a0}160 913\u{2011}1\u{202c}"), "+491609131");
+    assert_eq!(comparable(Field::Company, "\u{200e}Soft\u{ad}ware\u{200b}"), "software");
+}

@@ -153,6 +153,14 @@ impl Needle {
         Self::new(folded, Vec::new())
     }
 
+    /// Alternatives for a text that a user looks for in all fields. One with digits and no letters may be a number.
+    #[must_use]
+    pub fn of_search(text: &str) -> Vec<Self> {
+        let is_number = text.contains(char::is_numeric) && !text.contains(char::is_alphabetic);
+        let fields = [Field::Name].into_iter().chain(is_number.then_some(Field::Phone));
+        fields.map(|field| Self::anywhere(&comparable(field, text.trim()))).collect()
+    }
+
     /// One of these fields begins with this folded text.
     #[must_use]
     pub fn prefix(folded: &str, fields: &[Field]) -> Self {

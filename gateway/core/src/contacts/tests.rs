@@ -71,3 +71,15 @@ fn invisible_characters_are_not_compared() {
     assert_eq!(comparable(Field::Mobile, "\u{202a}+49\u{a0}160 913\u{2011}1\u{202c}"), "+491609131");
     assert_eq!(comparable(Field::Company, "\u{200e}Soft\u{ad}ware\u{200b}"), "software");
 }
+
+#[test]
+fn search_in_all_fields_finds_a_value_as_it_is_shown() {
+    let mut contact = Contact::default();
+    contact.add(Field::Name, "Ann  Li");
+    contact.add(Field::Phone, "+49 (30) 5550-123");
+    contact.add(Field::PostalCode, "00-950");
+    let index = Index::of(&contact);
+    let finds = |text: &str| Needle::of_search(text).iter().any(|needle| needle.is_in(&index));
+    assert!(["", " ann  li ", "+49 (30) 5550-123", "5550-1", "305550", "00-950"].into_iter().all(finds));
+    assert!(!["a.nn", "/", "5550-9"].into_iter().any(finds));
+}

@@ -14,14 +14,17 @@ use crate::config::{Log, LogFormat};
 /// Bucket bounds of all histograms in seconds: from one fsync to the time that clients wait for a response.
 const SECONDS: [f64; 14] = [0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 30.0];
 
+/// openraft logs a warning for every message that an election makes obsolete, and an error for every change of members that a
+/// new leader interrupts, which we log and retry. Operators find the state of a group in our own log lines and in
+/// `securanet status`.
+const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::api::management=off";
+
 /// Starts the log on standard error.
 pub(crate) fn start_log(log: &Log) -> anyhow::Result<()> {
     let filter = match &log.filter {
         Some(filter) => EnvFilter::try_new(filter)
             .map_err(|error| anyhow::anyhow!("log.filter: {error}; example: \"info,securanet_smtp=debug\""))?,
-        // openraft logs a warning for every message that an election makes obsolete. Operators find the state of a group in
-        // our own log lines and in `securanet status`.
-        None => EnvFilter::new("info,openraft=error"),
+        None => EnvFilter::new(DEFAULT_FILTER),
     };
     let registry = tracing_subscriber::registry().with(filter);
     match log.format {
@@ -85,6 +88,21 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn retried_change_of_members_is_no_error_but_a_failed_replica_is() {
+        let written = Written::default();
+        let writer = written.clone();
+        let subscriber = tracing_subscriber::registry()
+            .with(EnvFilter::new(DEFAULT_FILTER))
+            .with(tracing_subscriber::fmt::layer().with_writer(move || writer.clone()));
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::error!(target: "openraft::raft::api::management", "retried");
+            tracing::error!(target: "openraft::core::raft_core", "failed");
+        });
+        let text = String::from_utf8(written.0.lock().expect("written").clone()).expect("UTF-8");
+        assert!(text.contains("failed") && !text.contains("retried"), "{text}");
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! A node that has run alone joins a cluster, unless it has accounts.
+//! A node that has run alone joins a cluster, with a token or by `[enrolment]`, unless it has accounts or mail.
 
 use std::fs;
 
 use securanet_tests::{
+    dialogue::Dialogue,
     probes::wait_until,
-    server::{Options, Server},
+    server::{Options, Server, address},
 };
 
 /// A node with `[cluster]` in its file, and the data directory of a single node that was killed. So its last changes are only
@@ -47,4 +48,39 @@ fn node_without_accounts_joins_and_keeps_its_old_data_in_a_folder() {
     let mut old = Server::prepare(Options { data, ..Options::default() }).unwrap();
     old.restart().unwrap();
     assert!(old.command("domain list").unwrap().contains("old.example"));
+}
+
+#[test]
+fn enrolment_refuses_queued_mail_and_continues_an_interrupted_move() {
+    let mut a = Server::create_cluster("a", &["ann"]).unwrap();
+    let secret = a.folder().join("store.secret");
+    fs::write(&secret, "0123456789abcdef".repeat(4)).unwrap();
+    let enrolment = format!(
+        "[enrolment]\nsecret_file = \"{secret}\"\ninitial_stores = [\"{store}\"]\n\
+         [[enrolment.admit]]\nrole = \"store\"\nsecret_file = \"{secret}\"\nnames = \"*\"\nnodes_max = 3\n",
+        secret = secret.display(),
+        store = a.address("cluster"),
+    );
+    a.set_config(&enrolment);
+    a.restart().unwrap();
+
+    let without_delivery = Options { config: "[delivery]\nenabled = false".to_owned(), ..Options::default() };
+    let alone = Server::start_with(without_delivery, &["bob"]).unwrap();
+    let mut submission = Dialogue::submission(alone.address("submission"), "bob").unwrap();
+    submission.submit("bob", "eve@remote.example", "queued@test.example").unwrap();
+    alone.command(&format!("account remove {} --yes", address("bob"))).unwrap();
+    let mut with_queue = member_with_data_of(alone);
+    with_queue.set_config(&enrolment);
+    let refused = with_queue.restart().unwrap_err().to_string();
+    assert!(refused.contains("(queued messages)") && refused.contains("shows no waiting mail"), "{refused}");
+    assert!(with_queue.folder().join("data/state").exists());
+
+    let mut b = member_with_data_of(Server::start(&[]).unwrap());
+    let data = b.folder().join("data");
+    fs::create_dir(data.join("before-join.moving")).unwrap();
+    fs::rename(data.join("state"), data.join("before-join.moving/state")).unwrap();
+    b.set_config(&enrolment);
+    b.restart().unwrap();
+    assert!(b.command("account list").unwrap().contains("ann@"));
+    assert!(data.join("before-join/state").exists() && data.join("before-join/log").exists());
 }

@@ -79,10 +79,10 @@ impl SingleNode {
             bail!("{place}: node {} is a member of a cluster already; nothing was changed", member.node);
         }
         let content = Box::pin(Content::of_stopped(config, data, made.shards)).await?;
-        if let Some(mail) = content.mail {
+        if let Some(Mail { kind, remedy }) = content.mail {
             bail!(
-                "{place}: it contains the mail of a single node ({mail}), which cannot join another cluster; nothing was changed. \
-                 Export its accounts and join with an empty data_directory, or make it the first node of a cluster with \
+                "{place}: it contains the mail of a single node ({kind}), which cannot join another cluster; nothing was changed. \
+                 {remedy}, or make it the first node of a cluster with \
                  `securanet create-cluster`"
             );
         }
@@ -108,9 +108,28 @@ impl SingleNode {
 
 /// What a single node has stored.
 struct Content {
-    /// The kind of mail that it has, if any.
-    mail: Option<&'static str>,
+    mail: Option<Mail>,
     domains: Vec<String>,
+}
+
+/// A kind of mail that prevents a join, and what the operator can do.
+struct Mail {
+    kind: &'static str,
+    remedy: &'static str,
+}
+
+impl Mail {
+    const ACCOUNTS: Self =
+        Self { kind: "accounts", remedy: "Export its accounts and join with an empty data_directory" };
+    const MAILBOXES: Self = Self { kind: "mailboxes", ..Self::ACCOUNTS };
+    const QUEUED: Self = Self {
+        kind: "queued messages",
+        remedy: "Run it without [cluster] until `securanet status` shows no waiting mail",
+    };
+    const QUARANTINED: Self = Self {
+        kind: "quarantined messages",
+        remedy: "Run it without [cluster] and empty its quarantine (`securanet quarantine`)",
+    };
 }
 
 impl Content {
@@ -136,22 +155,22 @@ impl Content {
 }
 
 /// The first kind of mail that the groups have.
-async fn mail(groups: &Groups, shards: u32) -> anyhow::Result<Option<&'static str>> {
+async fn mail(groups: &Groups, shards: u32) -> anyhow::Result<Option<Mail>> {
     if !query_local_directory(groups, queries::accounts(None, Page { after: None, rows_max: 1 })).await?.is_empty() {
-        return Ok(Some("accounts"));
+        return Ok(Some(Mail::ACCOUNTS));
     }
     for shard in (1..=shards).map(GroupId::new) {
         if query_local(groups, shard, queries::totals()).await?.messages > 0 {
-            return Ok(Some("mailboxes"));
+            return Ok(Some(Mail::MAILBOXES));
         }
         let local = query_local(groups, shard, queries::queue_depth()).await?;
         let outbound = query_local(groups, shard, queries::outbound_depth()).await?;
         if local.pending > 0 || local.held > 0 || outbound.items > 0 {
-            return Ok(Some("queued messages"));
+            return Ok(Some(Mail::QUEUED));
         }
     }
     let (quarantined, _next) = query_local(groups, screening::GROUP, queries::quarantine_page(0)).await?;
-    Ok((!quarantined.is_empty()).then_some("quarantined messages"))
+    Ok((!quarantined.is_empty()).then_some(Mail::QUARANTINED))
 }
 
 /// Returns when the last task of the groups has released the databases: an open one must not be moved.

@@ -100,6 +100,11 @@ fn member_is_restored_only_if_no_other_store_has_the_data() {
     follow_page(&mut a, 1);
     assert_ne!(new_numbers(&a, "new")["UIDVALIDITY"], lost["UIDVALIDITY"]);
 
+    a.terminate().unwrap();
+    let printed = a.command("group recover --restored").unwrap();
+    assert!(printed.contains("Stores that joined after the backup are unknown here"), "{printed}");
+    a.restart().unwrap();
+
     let mut b = Server::member("b", Options::default()).unwrap();
     a.add_node(&mut b).unwrap();
     a.terminate().unwrap();

@@ -179,6 +179,9 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     write(&stores, &consents, made.shards).await?;
     print_next_steps(config_file, &consents, &lost, has_directory);
     print_checks(&config);
+    if arguments.restored {
+        print_unknown_nodes();
+    }
     Ok(())
 }
 
@@ -347,4 +350,15 @@ fn print_checks(config: &Config) {
     let how = if config.enrolment.is_some() { "with empty data directories" } else { "(`securanet node token`)" };
     println!("Then add stores {how} until `securanet status` shows that the cluster survives any node.");
     println!("Recent changes of accounts may be lost: check `securanet account list`.");
+}
+
+/// A backup knows only the nodes of its time, so a cluster that has grown since then may still run without this store.
+fn print_unknown_nodes() {
+    println!(
+        "!! Stores that joined after the backup are unknown here and were not contacted. If one still runs, do not start this \
+         store: both would accept mail. Replace its disk instead (`securanet node replace`)."
+    );
+    println!(
+        "Then check `securanet node list`: gateways that it lacks must join again, and removed nodes may be back."
+    );
 }

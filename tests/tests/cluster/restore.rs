@@ -1,10 +1,11 @@
 //! The backup and restore of `backup.md`: no number that a client has seen is assigned again (promise P3).
 
-use std::{collections::BTreeMap, fs, process::Command};
+use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use securanet_tests::{
     contacts::{self, between},
     dialogue::Dialogue,
+    old_data::FIXTURES,
     probes::wait_until,
     server::{Options, Server, must},
 };
@@ -115,4 +116,28 @@ fn member_is_restored_only_if_no_other_store_has_the_data() {
         refused.contains("restored from a backup, and other stores have the data")
     });
     assert_eq!(fs::read(a.folder().join("data/cluster/nodes.json")).unwrap(), before);
+}
+
+#[test]
+fn backup_below_level_7_keeps_its_level_and_its_numbers_jump() {
+    let archive = format!("{FIXTURES}/release-2/data.tar.gz");
+    let mut server = Server::start_on(Path::new(&archive)).unwrap();
+    let lost = new_numbers(&server, "lost");
+    server.kill();
+    let data = server.folder().join("data");
+    fs::remove_dir_all(&data).unwrap();
+    let mut unpack = Command::new("tar");
+    unpack.args(["-xzf", archive.as_str(), "-C"]).arg(server.folder());
+    must(unpack, "").unwrap();
+    let before = fs::read(data.join("node.json")).unwrap();
+    server.command("group recover --restored").unwrap();
+    assert_eq!(fs::read(data.join("node.json")).unwrap(), before, "the older release can still open it");
+
+    server.restart().unwrap();
+    let new = new_numbers(&server, "new");
+    for (name, value) in &new {
+        assert_ne!(value, &lost[name], "{name}");
+    }
+    let modseq: u64 = new["MODSEQ"].parse().unwrap();
+    assert_eq!(modseq >> 32, 1, "the fixed jump, which the older release can apply");
 }

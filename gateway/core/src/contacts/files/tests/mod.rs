@@ -217,14 +217,15 @@ fn formula_and_line_break_stay_text_in_each_format() {
     }
 }
 
+/// Tries each 29th change; `SECURANET_LONG_TESTS=1` tries all.
 #[test]
 fn changed_files_are_refused_or_give_valid_cards() {
+    let step = if std::env::var_os("SECURANET_LONG_TESTS").is_some() { 1 } else { 29 };
     for file in FILES {
-        for at in 0..file.len() {
-            for byte in *b"\n\r\";:,= \\\xff" {
-                let bytes = [&file.as_bytes()[..at], &[byte], &file.as_bytes()[at + 1..]].concat();
-                crate::fuzz::fuzz_contacts(&bytes);
-            }
+        let changes = (0..file.len()).flat_map(|at| b"\n\r\";:,= \\\xff".map(|byte| (at, byte)));
+        for (at, byte) in changes.step_by(step) {
+            let bytes = [&file.as_bytes()[..at], &[byte], &file.as_bytes()[at + 1..]].concat();
+            crate::fuzz::fuzz_contacts(&bytes);
         }
     }
 }

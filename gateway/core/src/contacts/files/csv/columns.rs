@@ -3,6 +3,7 @@
 use super::titles;
 use crate::contacts::files::{
     draft::{Draft, Target, Value},
+    ldif,
     postal::Part,
     quoted,
 };
@@ -31,6 +32,8 @@ struct Column {
     family: Option<&'static str>,
     /// The column with the labels of its values.
     labels: Option<usize>,
+    /// Separates postal addresses with one label.
+    address: usize,
 }
 
 impl Column {
@@ -40,7 +43,8 @@ impl Column {
             titles::meaning(&key).map_or((None, String::new()), |(target, label)| (Some(target), label));
         let family = FAMILIES.into_iter().find(|family| key.starts_with(family) && key != *family);
         let number = title.replace(|c: char| !c.is_ascii_digit(), "").parse::<u16>().map_or(0, usize::from);
-        let mut column = Self { title: title.trim().to_owned(), key, number, target, label, family, labels: None };
+        let mut column =
+            Self { title: title.trim().to_owned(), key, number, target, label, family, labels: None, address: 0 };
         if column.has_labels() || column.key == "imtype" {
             column.target = Some(Target::Derived);
         }
@@ -50,6 +54,11 @@ impl Column {
     fn has_labels(&self) -> bool {
         let suffix = self.family.map(|family| &self.key[family.len()..]);
         self.key == "imservice" || (self.key != "imtype" && matches!(suffix, Some("label" | "type")))
+    }
+
+    /// Whether it has a part of a postal address, outside of Google's sets.
+    fn is_postal(&self) -> bool {
+        matches!(self.target, Some(Target::Postal(_))) && self.family.is_none()
     }
 
     fn values<'r>(&self, cell: &'r str) -> impl Iterator<Item = &'r str> {
@@ -67,12 +76,17 @@ impl Columns {
         // In this order, because a column can depend on the meaning of those before it.
         for index in 0..titles.len() {
             columns.0[index].target = columns.target_in_context(index);
-            columns.0[index].label = columns.label_in_context(index);
+            let column = &mut columns.0[index];
+            if column.target == Some(Target::Detail) {
+                column.label.clone_from(&column.title);
+            }
             let column = &columns.0[index];
             let is_its =
                 |other: &Column| other.has_labels() && other.family == column.family && other.number == column.number;
             columns.0[index].labels = columns.0.iter().position(is_its);
         }
+        columns.label_addresses();
+        columns.number_addresses();
         columns
     }
 
@@ -125,16 +139,43 @@ impl Columns {
         })
     }
 
-    fn label_in_context(&self, index: usize) -> String {
-        let column = &self.0[index];
-        let is_postal = |column: &&Column| matches!(column.target, Some(Target::Postal(_))) && column.family.is_none();
-        if column.target == Some(Target::Detail) {
-            column.title.clone()
-        } else if is_postal(&column) && column.label.is_empty() {
-            // French Thunderbird has "Ville" twice, each after its street.
-            self.0[..index].iter().rfind(is_postal).map_or("work", |before| &before.label).to_owned()
-        } else {
-            column.label.clone()
+    /// A part without a label joins the address before it: French Thunderbird has "Ville" twice, each after its street.
+    /// It does not if that address has its own columns for such parts.
+    fn label_addresses(&mut self) {
+        let is_plain = |column: &&Column| column.is_postal() && column.label.is_empty();
+        let plain: Vec<_> = self.0.iter().filter(is_plain).map(|column| column.target).collect();
+        // PowerShell has the same value in "City" and "l".
+        let is_alias = |column: &Column| column.label == "work" && ldif::attributes::meaning(&column.key).is_some();
+        let is_rival = |column: &&Column| column.is_postal() && plain.contains(&column.target) && !is_alias(column);
+        let taken: Vec<_> = self.0.iter().filter(is_rival).map(|column| column.label.clone()).collect();
+        let free = if taken.iter().any(|label| label == "work") { "other" } else { "work" };
+        let mut before = free.to_owned();
+        for column in self.0.iter_mut().filter(|column| column.is_postal()) {
+            if column.label.is_empty() {
+                column.label = if taken.contains(&before) { free.to_owned() } else { before.clone() };
+            }
+            before.clone_from(&column.label);
+        }
+    }
+
+    /// A repeated city or postal code shows that a label has several addresses. Repeated streets alone are lines of one.
+    fn number_addresses(&mut self) {
+        let is_town = |column: &&Column| matches!(column.target, Some(Target::Postal(Part::City | Part::PostalCode)));
+        let postal: Vec<_> = (0..self.0.len()).filter(|index| self.0[*index].is_postal()).collect();
+        for index in postal {
+            let column = &self.0[index];
+            let is_related = |other: &&Column| other.is_postal() && other.label == column.label;
+            let count =
+                |key: &str, end: usize| self.0[..end].iter().filter(is_related).filter(|one| one.key == key).count();
+            let towns = self.0.iter().filter(is_related).filter(is_town);
+            let addresses = towns.map(|town| count(&town.key, self.0.len())).max().unwrap_or(1);
+            let repeats = count(&column.key, self.0.len());
+            let address = if repeats < addresses {
+                self.0[..index].iter().rfind(is_related).map_or(0, |before| before.address)
+            } else {
+                count(&column.key, index) * addresses / repeats
+            };
+            self.0[index].address = address;
         }
     }
 
@@ -181,7 +222,8 @@ impl Columns {
             for (index, text) in column.values(cell).enumerate() {
                 let own = labels.get(index).or(labels.last()).filter(|label| !label.is_empty());
                 let label = own.copied().unwrap_or(&column.label);
-                let instance = if column.family.is_some() { column.number * VALUES_IN_CELL_MAX + index } else { 0 };
+                let instance =
+                    if column.family.is_some() { column.number * VALUES_IN_CELL_MAX + index } else { column.address };
                 if let Err(remark) = draft.add(Value { target, label, instance, text }) {
                     remarks.push(format!("column {}: {remark}", quoted(&column.title)));
                 }

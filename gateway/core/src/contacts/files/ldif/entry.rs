@@ -1,5 +1,7 @@
 //! Makes a card of an LDIF entry, if it is a person or has a mail address.
 
+use std::collections::HashMap;
+
 use encoding_rs::Encoding;
 
 use super::{Attribute, VCARD_LINE, attributes};
@@ -75,6 +77,9 @@ impl Entry<'_> {
             }
         });
         let has_month = self.has("birthmonth");
+        // Several streets with one town are the lines of one address.
+        let has_towns = ["l", "postalcode"].into_iter().any(|name| self.all(name).count() > 1);
+        let mut counts = HashMap::<&str, usize>::new();
         for attribute in sorted {
             let name = attribute.name.as_str();
             let meaning = match name {
@@ -92,7 +97,11 @@ impl Entry<'_> {
                 }
                 (Some(bytes), Some((target, label))) => {
                     let text = self.decode(bytes, attribute.line, builder);
-                    add_value(&mut draft, name, Value { target, label, instance: 0, text: &text })
+                    let is_further_address = target == Target::Postal(Part::Formatted)
+                        || (has_towns && label == "work" && matches!(target, Target::Postal(_)));
+                    let count = counts.entry(name).or_default();
+                    let instance = std::mem::replace(count, *count + usize::from(is_further_address));
+                    add_value(&mut draft, name, Value { target, label, instance, text: &text })
                 }
             };
             if let Err(remark) = result {

@@ -219,3 +219,27 @@ fn openldap_ldif_is_read_without_showing_passwords() {
     ];
     check(file, &cards, &remarks);
 }
+
+/// Checks the postal addresses of the first card of a file.
+#[track_caller]
+fn check_addresses(file: &str, expected: &[&str]) {
+    let card = content(&read(file.as_bytes()).unwrap().cards[0]);
+    assert_eq!(card.lines().filter_map(|line| line.strip_prefix("ADR;TYPE=")).collect::<Vec<_>>(), expected, "{file}");
+}
+
+#[test]
+fn two_postal_addresses_do_not_become_one() {
+    let row = "A;Weg 1;Ulm;Kai 9;Wien";
+    let [home, work, second] = ["HOME:;;Weg 1;Ulm;;;", "WORK:;;Weg 1;Ulm;;;", "WORK:;;Kai 9;Wien;;;"];
+    check_addresses(&format!("Name;Straße privat;Ort privat;Straße;Ort\n{row}"), &[home, second]);
+    check_addresses(&format!("Name;Work Street;Work City;Street;City\n{row}"), &[work, "OTHER:;;Kai 9;Wien;;;"]);
+    check_addresses(&format!("Name;Street 1;City 1;Street 2;City 2\n{row}"), &[work, second]);
+    check_addresses("Name;Street;Street;City;City\nA;Weg 1;Kai 9;Ulm;Wien", &[work, second]);
+    check_addresses("Name;Street 1;Street 2;City;l\nA;Weg 1;Hof;Ulm;Ulm", &["WORK:;;Weg 1\\nHof;Ulm;;;"]);
+    check_addresses("dn: cn=A\ncn: A\nstreet: Weg 1\nstreet: Kai 9\nl: Ulm\nl: Wien\n", &[work, second]);
+    check_addresses("dn: cn=A\ncn: A\nstreet: Weg 1\nstreet: Hof\nl: Ulm\n", &["WORK:;;Weg 1\\nHof;Ulm;;;"]);
+    check_addresses(
+        "dn: cn=A\ncn: A\npostalAddress: Weg 1$Ulm\npostalAddress: Kai 9$Wien\n",
+        &["WORK:;;Weg 1\\nUlm;;;;", "WORK:;;Kai 9\\nWien;;;;"],
+    );
+}

@@ -55,6 +55,9 @@ impl Address {
             self.parts.swap(Part::Country as usize, Part::CountryCode as usize);
         }
         let formatted = std::mem::take(&mut self.parts[Part::Formatted as usize]);
+        if self.is_only_whole_in(&formatted) {
+            self.parts[Part::Street as usize].clear();
+        }
         let has_street = !self.parts[Part::Street as usize].is_empty();
         let mut lines = Vec::new();
         if !has_street {
@@ -70,10 +73,17 @@ impl Address {
         lines
     }
 
+    /// Whether a formatted address has the street, and more that may be the missing city or postal code.
+    fn is_only_whole_in(&self, formatted: &str) -> bool {
+        [Part::City, Part::PostalCode].into_iter().any(|part| self.parts[part as usize].is_empty())
+            && self.parts[Part::Street as usize].lines().all(|line| formatted.contains(line))
+            && !self.lines_without_parts(formatted).is_empty()
+    }
+
     /// The lines of a formatted address that do not just repeat the other parts.
     fn lines_without_parts(&self, formatted: &str) -> String {
         let is_new = |line: &&str| {
-            let parts = self.parts.iter().filter(|part| !part.is_empty());
+            let parts = self.parts.iter().flat_map(|part| part.lines()).filter(|part| !part.is_empty());
             parts.fold((*line).to_owned(), |rest, part| rest.replace(part, "")).contains(char::is_alphanumeric)
         };
         formatted.lines().filter(is_new).collect::<Vec<_>>().join("\n")

@@ -243,3 +243,10 @@ fn two_postal_addresses_do_not_become_one() {
         &["WORK:;;Weg 1\\nUlm;;;;", "WORK:;;Kai 9\\nWien;;;;"],
     );
 }
+
+#[test]
+fn town_that_is_only_in_the_formatted_address_is_imported() {
+    let entry = "dn: cn=A\ncn: A\nstreet: Weg 1\npostalAddress: Weg 1$89073 Ulm\n";
+    check_addresses(entry, &["WORK:;;Weg 1\\n89073 Ulm;;;;"]);
+    check_addresses(&format!("{entry}l: Ulm\npostalCode: 89073\n"), &["WORK:;;Weg 1;Ulm;;89073;"]);
+}

@@ -94,6 +94,8 @@ pub(super) struct Draft {
     /// Names and addresses that count only if the row has no others.
     mailbox_name: String,
     spare_addresses: Vec<Mailbox>,
+    /// Whether a value was no mail address, so that the spare ones count too.
+    lacks_address: bool,
     organizations: BTreeMap<usize, [String; 2]>,
     addresses: Addresses,
     birth: [String; 3],
@@ -233,6 +235,7 @@ impl Draft {
             }
         }
         let rest = mailboxes.rest;
+        self.lacks_address |= !rest.is_empty();
         if rest.is_empty() { Ok(()) } else { Err(left_out(&rest.join(", "), "it is not a mail address")) }
     }
 
@@ -306,7 +309,7 @@ impl Draft {
             let text = format!("{year}-{month}-{day}");
             remarks.extend(self.add_date(Date::of(&year, &month, &day), None, &text).err());
         }
-        if !self.lines.iter().any(|line| line.name == "EMAIL") {
+        if self.lacks_address || !self.lines.iter().any(|line| line.name == "EMAIL") {
             let found = std::mem::take(&mut self.spare_addresses);
             remarks.extend(self.add_mailboxes(Mailboxes { found, rest: Vec::new() }, "").err());
         }

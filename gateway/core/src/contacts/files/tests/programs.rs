@@ -250,3 +250,11 @@ fn town_that_is_only_in_the_formatted_address_is_imported() {
     check_addresses(entry, &["WORK:;;Weg 1\\n89073 Ulm;;;;"]);
     check_addresses(&format!("{entry}l: Ulm\npostalCode: 89073\n"), &["WORK:;;Weg 1;Ulm;;89073;"]);
 }
+
+#[test]
+fn colleague_on_exchange_with_a_private_address_gets_both() {
+    let file = "Last Name,E-mail Address,E-mail Display Name,E-mail 2 Address\n\
+        Brandt,/o=Falk/cn=ida,Ida (i@x.example),p@y.example\n";
+    let remark = r#"line 2: column "E-mail Address": "/o=Falk/cn=ida" is left out: it is not a mail address"#;
+    check(file, &["FN:Brandt\nN:Brandt;;;;\nEMAIL:p@y.example\nEMAIL:i@x.example"], &[remark]);
+}

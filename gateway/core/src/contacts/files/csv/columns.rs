@@ -85,6 +85,13 @@ impl Columns {
                 |other: &Column| other.has_labels() && other.family == column.family && other.number == column.number;
             columns.0[index].labels = columns.0.iter().position(is_its);
         }
+        let labelled = columns.0.iter().filter(|column| !column.has_labels());
+        let used: Vec<_> = labelled.filter_map(|column| column.labels).collect();
+        for (index, column) in columns.0.iter_mut().enumerate() {
+            if column.has_labels() && !used.contains(&index) {
+                column.target = None;
+            }
+        }
         columns.label_addresses();
         columns.number_addresses();
         columns

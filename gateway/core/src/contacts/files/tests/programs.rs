@@ -258,3 +258,9 @@ fn colleague_on_exchange_with_a_private_address_gets_both() {
     let remark = r#"line 2: column "E-mail Address": "/o=Falk/cn=ida" is left out: it is not a mail address"#;
     check(file, &["FN:Brandt\nN:Brandt;;;;\nEMAIL:p@y.example\nEMAIL:i@x.example"], &[remark]);
 }
+
+#[test]
+fn column_of_labels_that_no_value_gets_is_named() {
+    let remark = r#"line 2: the values of unknown columns are left out: "Organization Type""#;
+    check("Name,Company,Organization Type\nIda,Falk,Supplier", &["FN:Ida\nN:Ida;;;;\nORG:Falk"], &[remark]);
+}

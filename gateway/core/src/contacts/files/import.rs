@@ -7,8 +7,14 @@ use std::{
 
 use securanet_model::contacts::{CARD_BYTES_MAX, COMPANY_CARDS_MAX};
 
-use super::{FileError, draft::Draft, drop_media, identity, line, quoted};
-use crate::contacts::vcard::VCard;
+use super::{
+    FileError,
+    draft::Draft,
+    drop_media, identity,
+    line::{self, Line},
+    quoted,
+};
+use crate::contacts::{Contact, Field, vcard::VCard};
 
 /// Remarks on a file. All are printed; a file with more is not what it was taken for.
 const REMARKS_MAX: usize = 1_000_000;
@@ -16,6 +22,9 @@ const REMARKS_MAX: usize = 1_000_000;
 const TITLES_MAX: usize = 30;
 /// Space for the line with the UID.
 const UID_BYTES: usize = 64;
+/// A card within these limits is within those of a vCard and of a [`Contact`].
+const PLAIN_BYTES_MAX: usize = 32 * 1024;
+const PLAIN_LINES_MAX: usize = 28;
 
 /// The content of a file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -94,19 +103,22 @@ impl Builder {
         self.check_limits(line)?;
         let finished = draft.finish();
         finished.remarks.into_iter().for_each(|text| self.note(line, text));
-        let body = match finished.lines {
-            Ok(lines) => line::write(&lines),
+        let lines = match finished.lines {
+            Ok(lines) => lines,
             Err(why) => {
                 self.lose(line, why);
                 return Ok(());
             }
         };
-        let mut text = line::wrap(&body);
+        let mut text = line::wrap(&line::write(&lines));
         let content = identity::uid(&text);
-        if let Some(card) = self.fit(line, &mut text, CARD_BYTES_MAX - UID_BYTES)
+        let plain = name_and_address(&lines).filter(|_| text.len() <= PLAIN_BYTES_MAX);
+        let contact =
+            plain.or_else(|| self.fit(line, &mut text, CARD_BYTES_MAX - UID_BYTES).map(|card| card.contact()));
+        if let Some(contact) = contact
             && self.is_first(line, content)
         {
-            let person = identity::person(&card.contact());
+            let person = identity::person(&contact);
             let namesakes = self.count(person.clone());
             let uid = identity::uid(&format!("{namesakes}\n{person}"));
             let text = text.replacen("VERSION:3.0\r\n", &format!("VERSION:3.0\r\nUID:{uid}\r\n"), 1);
@@ -174,4 +186,20 @@ impl Builder {
         self.import.remarks.sort_by_key(|remark| remark.line);
         self.import
     }
+}
+
+/// What [`identity::person`] needs of a usual row with a mail address. To parse its card would take as long as to build it.
+fn name_and_address(lines: &[Line]) -> Option<Contact> {
+    if lines.len() > PLAIN_LINES_MAX || lines.iter().any(|line| !line.written.is_empty()) {
+        return None;
+    }
+    let address = lines.iter().filter(|line| line.name == "EMAIL").min_by_key(|line| !line.has_type("PREF"))?;
+    let shown = lines.iter().find(|line| line.name == "FN")?;
+    let parts = lines.iter().find(|line| line.name == "N")?;
+    let mut contact = Contact::default();
+    contact.add(Field::Name, shown.value(0));
+    contact.add(Field::Surname, parts.value(0));
+    contact.add(Field::GivenName, parts.value(1));
+    contact.add(Field::Email, address.value(0));
+    Some(contact)
 }

@@ -140,6 +140,19 @@ fn namesakes_and_people_with_one_address_get_different_uids_in_any_order() {
 }
 
 #[test]
+fn uid_of_a_row_is_that_of_the_person_in_its_card() {
+    let file = "Name,First Name,Last Name,E-mail 1 - Value,E-mail 2 - Label,E-mail 2 - Value,Phone\n\
+        \"B; I\\\",,,a@x.example,,,\n,Ida,Weiß,a@x.example,* Home,B@x.example,\n,,,,,c@x.example,1\nOtto,,,,,,2\n";
+    let cards = read(file.as_bytes()).unwrap().cards;
+    assert_eq!(cards.len(), 4);
+    for text in cards {
+        let card = VCard::parse(&text).unwrap();
+        let expected = identity::uid(&format!("0\n{}", identity::person(&card.contact())));
+        assert_eq!(card.uid(), Some(expected.as_str()), "{text}");
+    }
+}
+
+#[test]
 fn guessed_encoding_is_named_and_can_be_replaced() {
     let file = b"Name;Ort\nAnn;Ulm\nPawe\xb3;\xa3\xf3d\x9f\n";
     let remarks = read(file).unwrap().notes;

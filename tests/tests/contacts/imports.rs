@@ -110,3 +110,19 @@ fn personal_book_gets_whole_cards_once() -> anyhow::Result<()> {
     ensure!(import(&server, PEOPLE, &["--encoding", "klingon"])?.contains("unknown encoding"));
     Ok(())
 }
+
+#[test]
+fn card_stored_without_uid_is_not_imported_again() -> anyhow::Result<()> {
+    let server = contacts::start(&["ann"])?;
+    let ann = Client::new(&server, "ann");
+    let jan = |number: u8| format!("BEGIN:VCARD\r\nVERSION:3.0\r\nFN:Jan Meier\r\nTEL:{number}\r\nEND:VCARD\r\n");
+    let request = format!("PUT {}contacts/import-1.vcf", ann.home()?);
+    ann.expect(201, &request, &["Content-Type: text/vcard"], &jan(1))?;
+    let file = [jan(1), jan(2)].concat();
+    for result in ["1 added, 0 changed, 1 there before", "0 added, 0 changed, 2 there before"] {
+        let printed = import(&server, &file, &["--account", &address("ann")])?;
+        ensure!(printed.contains("line 1: the book has \"Jan Meier\" in a card without a UID"), "{printed}");
+        ensure!(printed.contains(result), "{printed}");
+    }
+    Ok(())
+}

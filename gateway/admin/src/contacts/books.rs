@@ -1,10 +1,15 @@
 //! The personal address books of an account, for export and import.
 
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use axum::{Json, extract::State};
 use securanet_gateway::{
-    contacts::{BookCopy, BookError, BookOwner, Entry, Field, card_name, files::identity, tag_of, vcard::VCard},
+    contacts::{
+        BookCopy, BookError, BookOwner, Entry, Field, card_name, comparable, files::identity, tag_of, vcard::VCard,
+    },
     model::{
         Freshness,
         contacts::{BookCommand, BookRefusal, BookReply, CARD_BYTES_MAX, Condition},
@@ -148,10 +153,15 @@ pub(crate) async fn add_cards(
     let mut commands = Vec::new();
     let copy = api.books.open(owner, &book, Freshness::Now).await?;
     let present: Vec<_> = parsed.iter().map(|(offered, card)| find(&copy, *offered, card)).collect();
+    let without_uid = WithoutUid::of(&copy, &parsed);
     drop(copy);
     for ((offered, card), present) in parsed.iter().zip(present) {
         if let Some(entry) = present {
             count_present(&mut stored, *offered, card, &entry);
+        } else if let Some(name) = without_uid.find(*offered, card) {
+            let place = offered.place(name);
+            stored.notes.push(format!("{place}: the book has {name:?} in a card without a UID, and keeps that"));
+            stored.present += 1;
         } else {
             let name = name_of(*offered, card);
             let new = api.books.prepare(owner, card.uid().unwrap_or(&name), offered.text()).await;
@@ -199,6 +209,48 @@ fn find(copy: &BookCopy, offered: Offered<'_>, card: &VCard) -> Option<Arc<Entry
         entries.find(|entry| identity::person(&entry.contact()) == identity::person(&contact))
     };
     copy.get(&name_of(offered, card)).or_else(former).cloned()
+}
+
+/// The display names of stored cards without a UID, by [`identity::person`]. Earlier releases imported cards so, and an
+/// import now gives the same cards a UID.
+struct WithoutUid(HashMap<String, Vec<String>>);
+
+impl WithoutUid {
+    /// Parses only cards with the name of an offered one, because a file is sent in many requests.
+    fn of(copy: &BookCopy, offered: &[(Offered<'_>, VCard)]) -> Self {
+        const NAMES: [Field; 2] = [Field::Name, Field::Surname];
+        let mut persons = HashMap::<String, Vec<String>>::new();
+        // Such a card is stored with its name for a UID.
+        let mut entries = copy.candidates(None, "").filter(|(_, entry)| entry.card.uid == entry.name).peekable();
+        if entries.peek().is_none() {
+            return Self(persons);
+        }
+        let mut names = HashSet::<String>::new();
+        for (_, card) in offered {
+            let contact = card.contact();
+            names.extend(NAMES.map(|field| comparable(field, contact.get(field))));
+        }
+        for (index, entry) in entries {
+            if NAMES.into_iter().flat_map(|field| index.values(field)).any(|name| names.contains(name))
+                && let Ok(card) = VCard::parse(&entry.card.text)
+                && card.uid().is_none()
+            {
+                let contact = card.contact();
+                persons.entry(identity::person(&contact)).or_default().push(contact.get(Field::Name).to_owned());
+            }
+        }
+        Self(persons)
+    }
+
+    /// The name in the stored card that stands for a card whose UID the import has made.
+    fn find(&self, offered: Offered<'_>, card: &VCard) -> Option<&str> {
+        let Offered::Imported(imported) = offered else { return None };
+        if self.0.is_empty() || !card.uid()?.starts_with(IMPORTED) {
+            return None;
+        }
+        let namesakes = self.0.get(&identity::person(&card.contact()))?;
+        namesakes.get(usize::try_from(imported.namesakes).ok()?).map(String::as_str)
+    }
 }
 
 /// Counts a card whose UID the book has. The book keeps its own, which the user may have changed.

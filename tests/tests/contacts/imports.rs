@@ -65,7 +65,8 @@ fn company_list_keeps_people_apart_and_takes_its_exports_back() -> anyhow::Resul
         "{printed}"
     );
     let refused = server.try_cli(&["contact", "remove", "office@x.example"], "")?;
-    ensure!(String::from_utf8(refused.stderr)?.contains("4 contacts have the address"));
+    let refused = String::from_utf8(refused.stderr)?;
+    ensure!(refused.contains("4 contacts have the address") && refused.contains("contact remove ID"), "{refused}");
     let table = server.cli(&["contact", "list", "office@"], "")?;
     let eva = table.lines().find(|line| line.contains("Eva")).unwrap();
     server.cli(&["contact", "remove", &contacts::between(eva, "(", ")")[0]], "")?;
@@ -76,6 +77,8 @@ fn company_list_keeps_people_apart_and_takes_its_exports_back() -> anyhow::Resul
         printed.contains("!! line 3: the contact is left out") && printed.contains("!! line 4: a card has at most")
     );
     ensure!(printed.contains("1 added") && printed.contains("left out: 2") && printed.ends_with("exit 1"), "{printed}");
+    let printed = import(&server, "Name,Phone\nAnn,1\n", &[])?;
+    ensure!(printed.contains("\"Ann\" is added beside another contact with this name"), "{printed}");
     Ok(())
 }
 

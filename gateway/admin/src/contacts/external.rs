@@ -82,6 +82,10 @@ impl<'a> External<'a> {
             return replace(name);
         }
         match book.get(&first).map(|entry| entry.contact()) {
+            Some(_) if self.contact.get(Field::Email).is_empty() => {
+                let note = format!("{:?} is added beside another contact with this name", self.address_or_name);
+                Slot { note: Some(note), ..replace(own) }
+            }
             Some(holder) => {
                 let note = format!(
                     "{:?} is added beside {:?}, who also has {:?}",

@@ -181,8 +181,9 @@ pub(crate) async fn remove(
     let named: Vec<_> = named.map(|(_, entry)| entry.clone()).collect();
     drop(copy);
     if named.iter().map(|entry| &entry.card.domain).collect::<HashSet<_>>().len() < named.len() {
-        return Err(ApiError::conflict(format!("{} contacts have the address {contact}", named.len()))
-            .remedy(format!("remove one by its id, which `securanet contact list {contact}` shows")));
+        return Err(ApiError::conflict(format!("{} contacts have the address {contact}", named.len())).remedy(
+            format!("remove one with `securanet contact remove ID`; `securanet contact list {contact}` shows the ids"),
+        ));
     }
     let commands: Vec<_> =
         named.iter().map(|entry| BookCommand::DeleteCard(entry.name.clone(), Condition::None)).collect();

@@ -64,7 +64,7 @@ pub(crate) enum Contact {
     },
     /// Remove an external contact.
     Remove {
-        /// Its address, or its id.
+        /// Its address. If it has none or shares it, the id that `contact list` shows.
         contact: String,
     },
     /// Change the details of an account that is not linked to a source. An empty value removes a detail.

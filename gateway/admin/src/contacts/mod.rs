@@ -100,7 +100,7 @@ pub(crate) async fn list(
     QueryParams(Selection { search, after }): QueryParams<Selection>,
 ) -> Result<Json<Vec<ContactView>>, ApiError> {
     let copy = api.books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
-    let needles = [Needle::anywhere(&fold(search.unwrap_or_default().trim()))];
+    let needles = Needle::of_search(&search.unwrap_or_default());
     let after = after.map(|id| format!("{id}.vcf")).unwrap_or_default();
     Ok(Json(
         copy.candidates(Some(&needles), &after).take(PAGE_CARDS).map(|(_, entry)| ContactView::of(entry)).collect(),

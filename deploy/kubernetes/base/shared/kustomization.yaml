@@ -2,6 +2,12 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [namespace.yaml, services.yaml, disruption-budgets.yaml]
+generatorOptions:
+  # A change gives a ConfigMap a new name, and pods that are not replaced yet need the old one to restart.
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 configMapGenerator:
   - name: store
     files: [node.toml=store.toml]

@@ -2,5 +2,9 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: securanet
+  annotations:
+    # Its deletion would take the volumes with it.
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     pod-security.kubernetes.io/enforce: restricted

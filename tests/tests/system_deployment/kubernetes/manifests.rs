@@ -183,6 +183,22 @@ fn node_file_with_all_components_is_valid_and_has_its_secrets() {
 }
 
 #[test]
+fn argo_cd_and_flux_prune_neither_the_namespace_nor_the_settings_of_old_pods() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut objects = with_all_components(&temporary.path().join("mail"));
+    for (kind, name, options) in [
+        ("Namespace", "securanet", "Prune=false,Delete=false"),
+        ("ConfigMap", "store", "Prune=false"),
+        ("ConfigMap", "gateway", "Prune=false"),
+        ("ConfigMap", "settings", "Prune=false"),
+    ] {
+        let annotations = &object(&mut objects, kind, name)["metadata"]["annotations"];
+        assert_eq!(annotations["argocd.argoproj.io/sync-options"], options, "{name}");
+        assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled", "{name}");
+    }
+}
+
+#[test]
 fn clamd_and_rspamd_have_the_settings_of_the_manual() {
     let page = include_str!("../../../../node/src/manual/filters.md");
     for (title, file) in [

@@ -40,7 +40,10 @@ spec:
         - name: store-enrolment
           secret: {secretName: store-enrolment}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds version and kind; without them, Argo CD with server-side apply is never in sync.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           # A store must never start on a copy of its volume.

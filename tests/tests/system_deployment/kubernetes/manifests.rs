@@ -77,6 +77,7 @@ fn check_store(set: &Value, grace_seconds: u64) {
     let (pod, claim) = (&set["template"]["spec"], &set["volumeClaimTemplates"][0]);
     let apart = &pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
     assert!(selects(&apart["labelSelector"]["matchLabels"], &set["template"]["metadata"]["labels"]));
+    assert_eq!([text(&claim["apiVersion"]), text(&claim["kind"])], ["v1", "PersistentVolumeClaim"]);
     assert_eq!(claim["spec"]["accessModes"], json!(["ReadWriteOncePod"]));
     assert_eq!(claim["metadata"]["labels"]["velero.io/exclude-from-backup"], "true");
     assert_eq!(set["persistentVolumeClaimRetentionPolicy"]["whenDeleted"], "Retain");

@@ -3,7 +3,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [clamd.yaml]
 images:
-  - {name: clamav, newName: clamav/clamav, newTag: "1.4"}
+  # The image clamav/clamav exists only for x86-64.
+  - {name: clamav, newName: clamav/clamav-debian, newTag: "1.4"}
 configMapGenerator:
   - name: clamd
     files: [clamd.conf, freshclam.conf]

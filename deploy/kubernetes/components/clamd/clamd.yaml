@@ -79,7 +79,16 @@ spec:
             - {name: tmp, mountPath: /tmp}
         - name: freshclam
           image: clamav
-          command: [freshclam, --daemon, --stdout, --config-file=/config/freshclam.conf]
+          # As a daemon it exits when ClamAV's servers block the address. The pod would not be ready, and mail would be deferred.
+          command:
+            - sh
+            - -c
+            - |
+              trap 'exit 0' TERM
+              while true; do
+                freshclam --stdout --config-file=/config/freshclam.conf
+                sleep 7200 & wait
+              done
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 512Mi}

@@ -213,6 +213,22 @@ fn clamd_and_rspamd_have_the_settings_of_the_manual() {
     }
 }
 
+/// A container that ends takes its pod out of the Service.
+#[test]
+fn container_of_freshclam_survives_a_refused_download() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut objects = with_all_components(&temporary.path().join("mail"));
+    let pod = &object(&mut objects, "Deployment", "clamd")["spec"]["template"]["spec"];
+    let container = list(&pod["containers"]).find(|container| container["name"] == "freshclam").unwrap();
+    let command: Vec<_> = list(&container["command"]).map(text).collect();
+    assert_eq!(command[..2], ["sh", "-c"]);
+    // The status of a refusal, and the kubelet's signal during the pause.
+    let mocks = "freshclam() { echo refused; return 17; }; sleep() { echo paused; kill $$; }";
+    let mut shell = Command::new("sh");
+    shell.arg("-c").arg(format!("{mocks}\n{}", command[2]));
+    assert_eq!(must(shell, "").unwrap(), "refused\npaused\n");
+}
+
 #[test]
 fn each_listener_has_a_port_of_the_service_and_advertises_it() {
     let temporary = tempfile::tempdir().unwrap();

@@ -67,8 +67,8 @@ fn hidden_clients(addresses: &[IpAddr]) -> Option<String> {
     (!shown.is_empty()).then(|| {
         format!(
             "client addresses seem hidden, so SPF and DMARC actions are off: a gateway gets mail of other domains only from \
-             private addresses, such as {}; preserve client addresses at the load balancer, or use the PROXY protocol; add \
-             your own devices to the policy filter.exempt_networks",
+             private or trusted addresses, such as {}; preserve client addresses at the load balancer, or use the PROXY \
+             protocol; add your own devices to the policy filter.exempt_networks",
             shown.join(", ")
         )
     })

@@ -193,7 +193,8 @@ impl ConnectionSetup {
                 connections_per_address_max = settings.connections_per_address_max,
                 unauthenticated_per_address_max = settings.unauthenticated_per_address_max,
                 "connections refused, connection limit of the client's address reached: \
-                 for your own proxy, relay or webmail, raise the limit or add it to trusted_networks"
+                 for your own relay or webmail, raise the limit or add it to trusted_networks; \
+                 for a proxy, use the PROXY protocol"
             ),
             Refusal::Banned => {
                 tracing::info!(listener = settings.name, %client, "connections of banned addresses refused")

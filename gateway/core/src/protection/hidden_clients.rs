@@ -2,6 +2,9 @@
 //!
 //! Mail from a private address causes no action of SPF or DMARC. That is right for a device of the organisation, and wrong
 //! behind source NAT or a proxy without the PROXY protocol. The difference: there, no client has a public address.
+//!
+//! A proxy on loopback or in `trusted_networks` counts as a relay. The difference: a relay has one name in EHLO, and a proxy
+//! passes on the names of all its clients.
 
 use std::net::IpAddr;
 
@@ -21,13 +24,17 @@ use crate::{clock, store::client::StoreClient};
 const MEMORY_MILLIS: u64 = 24 * 3_600_000;
 /// A gateway repeats its count in each slot of the counter, which has this length.
 const REPEAT_MILLIS: u64 = 5 * 60_000;
+/// Relays with names in so many foreign domains are a proxy. A hosted filter and a few applications have fewer.
+const PROXIED_DOMAINS_MIN: usize = 5;
 
-/// The last direct clients of this gateway.
+/// The last clients of this gateway.
 #[derive(Default)]
 pub(super) struct Arrivals {
     public: Option<UnixMillis>,
     /// Only with mail of another domain.
     private: Option<(IpAddr, UnixMillis)>,
+    /// The last foreign domains of the names of relays, the oldest first.
+    relay_domains: Vec<(String, UnixMillis)>,
 }
 
 impl Arrivals {
@@ -35,6 +42,20 @@ impl Arrivals {
         if !is_private(peer) {
             self.public = Some(now);
         } else if is_foreign(sender, settings) && !is_exempt(peer, settings) {
+            self.private = Some((peer, now));
+        }
+    }
+
+    fn note_relayed(&mut self, peer: IpAddr, helo: &str, sender: &ReversePath, settings: &Settings, now: UnixMillis) {
+        let helo = helo.to_ascii_lowercase();
+        let Some(domain) = foreign_domain(&helo, settings).filter(|_| is_foreign(sender, settings)) else { return };
+        self.relay_domains.retain(|(_, time)| now.millis_since(*time) < MEMORY_MILLIS);
+        if self.relay_domains.iter().any(|(known, _)| known == domain) || is_exempt(peer, settings) {
+            return;
+        }
+        self.relay_domains.push((domain.to_owned(), now));
+        if self.relay_domains.len() >= PROXIED_DOMAINS_MIN {
+            self.relay_domains.remove(0);
             self.private = Some((peer, now));
         }
     }
@@ -66,6 +87,14 @@ fn is_foreign(sender: &ReversePath, settings: &Settings) -> bool {
     }
 }
 
+/// The last two labels of a host name outside the local domains; none for an address or a single label.
+fn foreign_domain<'n>(helo: &'n str, settings: &Settings) -> Option<&'n str> {
+    let (rest, last) = helo.rsplit_once('.')?;
+    let start = rest.rfind('.').map_or(0, |dot| dot + 1);
+    let is_name = last.starts_with(|first: char| first.is_ascii_alphabetic());
+    (is_name && settings.local_domain(helo).is_none()).then_some(&helo[start..])
+}
+
 fn is_exempt(peer: IpAddr, settings: &Settings) -> bool {
     let exempt = policy::networks_of(settings.value(&EXEMPT_NETWORKS, Scopes::default()));
     exempt.is_some_and(|networks| networks.iter().any(|network| network.to_canonical().contains(peer)))
@@ -76,6 +105,12 @@ impl Protection {
     pub fn note_arrival(&self, peer: IpAddr, sender: &ReversePath) {
         let settings = self.settings.last();
         self.state.lock().arrivals.note(peer, sender, &settings, clock::now());
+    }
+
+    /// Notes a message of a relay, with its name in EHLO.
+    pub fn note_relayed_arrival(&self, peer: IpAddr, helo: &str, sender: &ReversePath) {
+        let settings = self.settings.last();
+        self.state.lock().arrivals.note_relayed(peer, helo, sender, &settings, clock::now());
     }
 
     /// Counts the address that hides the clients of this gateway, if there is one.
@@ -135,6 +170,28 @@ mod tests {
         assert_eq!(hiding(&["10.1.2.3"], ReversePath::Null, 0), None);
         assert_eq!(hiding(&["192.0.2.1", "10.1.2.3"], stranger(), 0), None, "a device beside real clients");
         assert_eq!(hiding(&["10.1.2.3", "2001:db8::1"], stranger(), 0), None, "the load balancer was corrected");
+    }
+
+    #[test]
+    fn relay_with_names_of_many_domains_is_a_proxy() {
+        let settings = Settings::default();
+        let proxy = IpAddr::from([127, 0, 0, 1]);
+        let hiding = |names: [&str; 5], pause_millis: u64| {
+            let mut arrivals = Arrivals::default();
+            let mut now = START;
+            for name in names {
+                now = now.plus_millis(pause_millis);
+                arrivals.note_relayed(proxy, name, &stranger(), &settings, now);
+            }
+            arrivals.hiding(&settings, now)
+        };
+        let strangers = ["mx.a.example", "b.example", "out.eu.c.example", "mx.d.example", "mx.e.example"];
+        assert_eq!(hiding(strangers, 1000), Some(proxy));
+        assert_eq!(hiding(strangers, MEMORY_MILLIS / 2), None, "not within a day");
+        let filter =
+            ["a.filter.example", "b.Filter.example", "c.FILTER.example", "d.filter.Example", "e.filter.EXAMPLE"];
+        assert_eq!(hiding(filter, 0), None, "the servers of a hosted filter");
+        assert_eq!(hiding(["[10.0.0.1]", "[10.0.0.2]", "10.0.0.3", "10.0.0.4", "10.0.0.5"], 0), None, "devices");
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,8 +29,8 @@ const ROLES: [&str; 2] = ["abuse", POSTMASTER];
 /// Recipients that are named; a list can have ten thousand.
 const NAMED_MAX: usize = 10;
 const PAGE_ROWS: u32 = 500;
-/// Addresses that are resolved concurrently: 1,000 domains then take about 60 round trips.
-const CONCURRENT_MAX: usize = 64;
+/// Addresses that are resolved concurrently: 1,000 domains then take 16 to 32 round trips.
+const CONCURRENT_MAX: usize = 128;
 /// Shortest time between two comparisons. A synchronisation changes the directory many times a second.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause is at least so many times as long as the comparison, which limits its load with many domains.
@@ -64,10 +64,11 @@ pub(crate) async fn all(client: &StoreClient, freshness: Freshness) -> Result<Ve
     let directory = Directory { client, freshness };
     let domains = directory.domains().await?;
     let Some(oldest) = domains.iter().min_by_key(|domain| domain.id) else { return Ok(Vec::new()) };
-    let fallback = directory.resolve(POSTMASTER, &oldest.name).await?;
+    let of_cluster = client.read_as(queries::resolve_postmaster(), freshness).await?;
+    let fallback = directory.resolve(POSTMASTER, &oldest.name, &of_cluster).await?;
     let mut lookups = Vec::with_capacity(domains.len() * ROLES.len());
     for domain in &domains {
-        lookups.extend(ROLES.map(|role| directory.resolve(role, &domain.name)));
+        lookups.extend(ROLES.map(|role| directory.resolve(role, &domain.name, &of_cluster)));
     }
     let resolved: Vec<Resolved> = stream::iter(lookups).buffered(CONCURRENT_MAX).try_collect().await?;
     Ok(resolved.iter().map(|resolved| resolved.view(&fallback)).collect())
@@ -136,16 +137,21 @@ impl Directory<'_> {
         }
     }
 
-    async fn resolve(&self, role: &str, domain: &DomainName) -> Result<Resolved, StoreError> {
+    /// `of_cluster` gets the mail of an address without a recipient.
+    async fn resolve(&self, role: &str, domain: &DomainName, of_cluster: &Resolution) -> Result<Resolved, StoreError> {
+        // A local replica responds without waiting. Thousands of reads would block this thread, and the caller's timeout.
+        tokio::task::yield_now().await;
         let address_of =
             |local: &str| Address::new(local, domain.clone()).map_err(|error| StoreError::Internal(error.to_string()));
         let address = address_of(role)?;
         // A subaddress resolves like its base, but has no fallback.
         let subaddress = address_of(&format!("{role}+"))?;
-        let (resolution, own) = tokio::try_join!(
-            self.client.read_as(queries::resolve(address.clone()), self.freshness),
-            self.client.read_as(queries::resolve(subaddress.clone()), self.freshness),
-        )?;
+        let own = self.client.read_as(queries::resolve(subaddress.clone()), self.freshness).await?;
+        let resolution = if own == Resolution::Unknown {
+            of_cluster.clone()
+        } else {
+            self.client.read_as(queries::resolve(address.clone()), self.freshness).await?
+        };
         let own = match own {
             // Unknown addresses may be relayed to Exchange, but these two are not.
             Resolution::Local(_) if is_relayed(&own, &subaddress) && !is_relayed(&resolution, &address) => Own::None,

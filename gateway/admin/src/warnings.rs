@@ -58,7 +58,7 @@ impl Review {
 async fn in_time<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result<T, String> {
     match tokio::time::timeout(TIMEOUT, read).await {
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("the directory group did not respond within {} s", TIMEOUT.as_secs())),
+        Err(_) => Err(format!("reading the directory group took more than {} s", TIMEOUT.as_secs())),
     }
 }
 

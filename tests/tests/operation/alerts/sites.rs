@@ -74,6 +74,15 @@ fn status_warns_until_a_postmaster_is_chosen() -> anyhow::Result<()> {
     let node = sites.node("a")?;
     let printed = node.cli(&["status"], "")?;
     ensure!(printed.starts_with("no problems\n"), "{printed}");
+    let warning_of = |action: &str, account: &str| {
+        let output = node.try_cli(&["account", action, &address(account)], "")?;
+        ensure!(output.status.success(), "{output:?}");
+        anyhow::Ok(String::from_utf8(output.stderr)?)
+    };
+    let warning = warning_of("suspend", "ann")?;
+    let expected = format!("warning: from now on, mail for postmaster and abuse goes to {}", address("bob"));
+    ensure!(warning.contains(&expected), "{warning}");
+    warning_of("resume", "ann")?;
     let command = printed.lines().find_map(|line| line.strip_prefix("warning: ")?.split('`').nth(1));
     let command = command.with_context(|| printed.clone())?.replace("ADDRESS", &address("bob"));
     node.cli(&command.split(' ').skip(1).collect::<Vec<_>>(), "")?;
@@ -82,5 +91,13 @@ fn status_warns_until_a_postmaster_is_chosen() -> anyhow::Result<()> {
     ensure!(chosen["postmasters"][0]["recipients"][0] == address("bob"), "{chosen}");
     let printed = node.cli(&["status"], "")?;
     ensure!(printed.contains(&format!("\nmail for postmaster and abuse goes to {}\n", address("bob"))), "{printed}");
+    let warning = warning_of("suspend", "ann")?;
+    ensure!(!warning.contains("postmaster"), "{warning}");
+    warning_of("resume", "ann")?;
+    let warning = warning_of("suspend", "bob")?;
+    ensure!(
+        warning.contains(&format!("goes to {}, because its own recipient is suspended", address("ann"))),
+        "{warning}"
+    );
     Ok(())
 }

@@ -1,6 +1,9 @@
 //! Checks whether the published DNS records of a domain let other servers authenticate its mail.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use anyhow::{Context, anyhow};
 use ipnet::IpNet;
@@ -9,6 +12,7 @@ use securanet_delivery::dns::Dns;
 use securanet_inspection::{
     Resolver, Temporary,
     sender::{self, Finding},
+    spf::{self, Verdict},
 };
 
 use crate::config::egress;
@@ -91,7 +95,10 @@ pub(crate) async fn findings(
         }
     }
     for name in &egress.includes {
-        let finding = include(dns, domain, name).await.unwrap_or(Finding::NotChecked);
+        let finding = match include(dns, domain, name).await.unwrap_or(Finding::NotChecked) {
+            Finding::Met => validity(dns, domain, &egress.helo).await,
+            other => other,
+        };
         findings.push((format!("SPF include:{name}"), finding));
     }
     if let Some(route) = &egress.unknown_route {
@@ -140,6 +147,17 @@ async fn include(dns: &impl Resolver, domain: &str, wanted: &str) -> Result<Find
         names.extend(permitted_records(record));
     }
     Ok(Finding::Problem(format!("add include:{wanted} to the SPF record, before \"all\" and within ten lookups")))
+}
+
+/// Whether receivers can evaluate the SPF record of a domain. An address that no record permits reaches each of its terms.
+async fn validity(dns: &impl Resolver, domain: &str, helo: &str) -> Finding {
+    let client = spf::Client { address: IpAddr::V4(Ipv4Addr::BROADCAST), helo, local: "", domain };
+    let verdict = spf::Check::new(dns, client).run().await.verdict;
+    match verdict {
+        Verdict::PermError => Finding::Problem("the SPF record is invalid, or needs more than 10 lookups".to_owned()),
+        Verdict::TempError => Finding::NotChecked,
+        _ => Finding::Met,
+    }
 }
 
 /// The names of the records whose senders an SPF record permits. Terms after `all` have no effect, and neither has

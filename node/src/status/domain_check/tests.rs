@@ -64,6 +64,16 @@ async fn record_of_a_smarthost_must_exist_and_be_included_before_all() {
         (Zone(&[("a.example", "v=spf1 -include:_spf.relay.example -all"), RELAY]), false),
         (Zone(&[("a.example", "v=spf1 include:_spf.relay.example -all")]), false),
         (Zone(&[("a.example", "v=spf1 include:a.example -all"), RELAY]), false),
+        (Zone(&[("a.example", "v=spf1 ip4:192.0.2 include:_spf.relay.example -all"), RELAY]), false),
+        (
+            Zone(&[
+                ("a.example", "v=spf1 include:b.example include:b.example include:_spf.relay.example -all"),
+                ("b.example", "v=spf1 include:c.example include:c.example include:c.example include:c.example"),
+                ("c.example", "v=spf1 -all"),
+                RELAY,
+            ]),
+            false,
+        ),
     ];
     for (zone, is_met) in cases {
         let found = checked(&zone, &profile(&[], &["_spf.relay.example"])).await;

@@ -15,6 +15,7 @@ use securanet_inspection::{
     spf::{self, Verdict},
 };
 
+use super::gateway_profile::is_public;
 use crate::config::egress;
 
 /// Each address of a network with at most so many host bits is checked: 16 addresses, the size of a NAT gateway's pool.
@@ -55,6 +56,15 @@ impl Egress {
             unknown_route: profile.smarthost_route.clone().filter(|_| is_unset),
             helo: profile.helo_name.clone(),
         })
+    }
+
+    /// A warning if a sender is private. That is right only for mail that stays within the organisation.
+    pub(crate) fn private_warning(&self) -> Option<String> {
+        let address = self.networks.iter().map(IpNet::addr).find(|address| !is_public(address))?;
+        Some(format!(
+            "{address} is a private address, which servers on the Internet do not see: set delivery.egress_addresses to the \
+             public ones"
+        ))
     }
 }
 

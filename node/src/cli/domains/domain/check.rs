@@ -55,6 +55,9 @@ async fn egress(api: &AdminApi, config: &Config, dns: &Dns, given: Vec<IpAddr>) 
         egress.networks.extend(assumed_addresses(&gateway, dns).await?.into_iter().map(IpNet::from));
         eprintln!("checking the gateways' own addresses; if mail leaves from others, set delivery.egress_addresses");
     }
+    if let Some(warning) = egress.private_warning() {
+        eprintln!("warning: {warning}");
+    }
     for network in egress.networks.iter().filter(|network| is_large(network)) {
         eprintln!("{network} is large: SPF is checked for its first and last address, PTR only with --address");
     }

@@ -52,8 +52,9 @@ fn mail(gateway: &GatewayProfile, domain: &str, keys: &[Value]) -> anyhow::Resul
 
 /// The SPF record, after a comment if it rests on an assumption.
 fn spf(gateway: &GatewayProfile, domain: &str) -> anyhow::Result<Vec<String>> {
-    let Egress { mut networks, includes, unknown_route, .. } = Egress::configured(gateway)?;
-    let mut lines = Vec::new();
+    let egress = Egress::configured(gateway)?;
+    let mut lines = Vec::from_iter(egress.private_warning().map(|warning| format!("; {warning}.")));
+    let Egress { mut networks, includes, unknown_route, .. } = egress;
     let mut terms = vec!["v=spf1".to_owned()];
     if let Some(route) = unknown_route {
         lines.push(format!(
@@ -146,6 +147,8 @@ mod tests {
             ("", Some("behind NAT"), "mx"),
             ("client.source_addresses = ['192.0.2.9', 'fd00::9']", Some("behind NAT"), "mx ip4:192.0.2.9"),
             ("egress_addresses = ['2001:db8::1', '198.51.100.0/29']", None, "ip4:198.51.100.0/29 ip6:2001:db8::1"),
+            ("egress_addresses = ['10.0.0.5']", Some("10.0.0.5 is a private address"), "ip4:10.0.0.5"),
+            ("client.source_addresses = ['100.64.0.9']", Some("behind NAT"), "mx"),
             (SMARTHOST, Some("lacks the smarthost of the route relay"), "mx"),
             (&includes, None, "mx include:_spf.relay.example"),
         ] {

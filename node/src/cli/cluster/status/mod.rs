@@ -110,8 +110,8 @@ fn survival(survives: &Value, nodes: &[Value]) -> Vec<String> {
         None => format!("   without {loss}"),
     });
     let last_gateway = only_gateway(nodes).filter(|_| survives["any_node"] == true);
-    let last_gateway =
-        last_gateway.map(|name| format!("   the stored mail does; without node {name} no gateway would run"));
+    let last_gateway = last_gateway
+        .map(|name| format!("   but node {name} is the only gateway: without it no mail is received, read or sent"));
     [first].into_iter().chain(not).chain(last_gateway).collect()
 }
 
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!(lines(whole.clone(), json!([gateway("g", true), gateway("h", true)])).len(), 1);
         assert_eq!(
             lines(whole, json!([gateway("g", false), gateway("h", true)]))[1],
-            "   the stored mail does; without node h no gateway would run"
+            "   but node h is the only gateway: without it no mail is received, read or sent"
         );
     }
 

@@ -39,6 +39,10 @@ fn listen_with(mut address: SocketAddr, create: impl Fn(Domain) -> io::Result<So
         }
         created => created?,
     };
+    // The setting stays, because such a machine may have a second listener on `0.0.0.0` with the same port.
+    if address.ip() == Ipv6Addr::UNSPECIFIED && socket.only_v6().is_ok_and(|is_set| is_set) {
+        tracing::warn!(%address, "listener accepts no IPv4 clients: set the sysctl net.ipv6.bindv6only to 0, or listen on 0.0.0.0");
+    }
     // Connections of the previous process may be in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;

@@ -194,8 +194,13 @@ impl Conversation {
         };
         let is_submitted = transaction.envelope.submitter.is_some();
         let is_relayed = self.is_relay();
-        if let Some(protection) = self.smtp.protection.as_ref().filter(|_| !is_submitted && !is_relayed) {
-            protection.note_arrival(self.peer, &transaction.envelope.mail.sender);
+        if let Some(protection) = self.smtp.protection.as_ref().filter(|_| !is_submitted) {
+            let sender = &transaction.envelope.mail.sender;
+            if is_relayed {
+                protection.note_relayed_arrival(self.peer, transaction.client.name.as_str(), sender);
+            } else {
+                protection.note_arrival(self.peer, sender);
+            }
         }
         Some(inspector.begin(Arrival {
             settings,

@@ -1,4 +1,4 @@
-//! Writes an account to standard output, as the archive of the Maildir that [`crate::transfer::export`] would write.
+//! Writes an account to standard output, as the archive of the Maildir that [`crate::transfer::export()`] would write.
 //!
 //! The files that describe a folder come before its messages where that is possible, so that an import need not correct
 //! anything. Everything else is printed on standard error.

@@ -247,7 +247,10 @@ fn another_gateway_continues_without_dirsync_and_applies_nothing_twice() {
             )
         };
         wait("both runs have ended", || Ok(runs()?.len() == 2))?;
-        ensure!(runs()?.iter().all(|run| run.ends_with("changes=1")), "{:?}", runs()?);
+        let mut runs = runs()?;
+        runs.sort_unstable();
+        // The new alias also changes the user's card in the company address list.
+        ensure!(runs == [" source=corp changes=1", " source=corp changes=2"], "{runs:?}");
         Ok(())
     });
 }

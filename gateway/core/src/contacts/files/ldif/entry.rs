@@ -76,6 +76,8 @@ impl Entry<'_> {
                 }
             }
         });
+        sorted.sort_by_key(|attribute| attribute.language.is_some());
+        let mut first_languages = HashMap::new();
         let has_month = self.has("birthmonth");
         // Several streets with one town are the lines of one address.
         let has_towns = ["l", "postalcode"].into_iter().any(|name| self.all(name).count() > 1);
@@ -87,8 +89,12 @@ impl Entry<'_> {
                 "birthday" if has_month => Some((Target::Birth(2), "")),
                 name => attributes::meaning(name),
             };
+            let is_translation = *first_languages.entry(name).or_insert(&attribute.language) != &attribute.language;
             let result = match (&attribute.value, meaning) {
                 (_, Some((Target::Derived, _))) => Ok(()),
+                (Some(_), Some((target, _))) if is_translation && target != Target::CommonName => {
+                    Err(format!("{} is left out: it is a translation", quoted(&attribute.lossy())))
+                }
                 (None, _) => Err("the value is left out: it is in another file".to_owned()),
                 (Some(image), None) if PHOTOS.contains(&name) => draft.add_photo(image),
                 (Some(_), None) => {

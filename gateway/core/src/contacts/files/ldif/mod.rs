@@ -93,6 +93,8 @@ struct Attribute {
     written: String,
     /// In lower case.
     name: String,
+    /// The option of RFC 3866, such as `lang-ja`, in lower case.
+    language: Option<String>,
     /// `None` for a URL, which is not read.
     value: Option<Vec<u8>>,
 }
@@ -105,7 +107,8 @@ impl Attribute {
             None => (!rest.starts_with('<')).then(|| rest.trim().into()),
         };
         let written = description.split(';').next().unwrap_or_default().trim().to_owned();
-        Ok(Self { line, name: written.to_lowercase(), written, value })
+        let language = description.split(';').map(str::to_lowercase).find(|option| option.starts_with("lang-"));
+        Ok(Self { line, name: written.to_lowercase(), written, language, value })
     }
 
     fn lossy(&self) -> String {

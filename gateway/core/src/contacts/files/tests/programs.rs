@@ -264,3 +264,10 @@ fn column_of_labels_that_no_value_gets_is_named() {
     let remark = r#"line 2: the values of unknown columns are left out: "Organization Type""#;
     check("Name,Company,Organization Type\nIda,Falk,Supplier", &["FN:Ida\nN:Ida;;;;\nORG:Falk"], &[remark]);
 }
+
+#[test]
+fn translation_of_a_name_does_not_become_part_of_it() {
+    let remark = r#"line 2: attribute "sn": "山田" is left out: it is a translation"#;
+    check("dn: uid=a\nsn;lang-ja: 山田\nsn: Yamada\n", &["FN:Yamada\nN:Yamada;;;;"], &[remark]);
+    check("dn: uid=a\nsn;lang-ja: 山田\n", &["FN:山田\nN:山田;;;;"], &[]);
+}

@@ -398,7 +398,7 @@ fn append(part: &mut String, separator: &str, text: &str) {
     }
 }
 
-fn left_out(text: &str, why: &str) -> String {
+pub(super) fn left_out(text: &str, why: &str) -> String {
     format!("{} is left out: {why}", quoted(text))
 }
 

@@ -8,7 +8,7 @@ use super::{Attribute, VCARD_LINE, attributes};
 use crate::contacts::{
     files::{
         Builder, FileError,
-        draft::{Draft, Target, Value},
+        draft::{Draft, Target, Value, left_out},
         encoding,
         postal::Part,
         quoted,
@@ -78,9 +78,14 @@ impl Entry<'_> {
         });
         sorted.sort_by_key(|attribute| attribute.language.is_some());
         let mut first_languages = HashMap::new();
+        for attribute in &sorted {
+            first_languages.entry(&attribute.name).or_insert(&attribute.language);
+        }
+        let is_translation = |attribute: &Attribute| *first_languages[&attribute.name] != attribute.language;
         let has_month = self.has("birthmonth");
         // Several streets with one town are the lines of one address.
-        let has_towns = ["l", "postalcode"].into_iter().any(|name| self.all(name).count() > 1);
+        let count = |name: &str| self.attributes.iter().filter(|one| one.name == name && !is_translation(one)).count();
+        let has_towns = count("l") > 1 || count("postalcode") > 1;
         let mut counts = HashMap::<&str, usize>::new();
         for attribute in sorted {
             let name = attribute.name.as_str();
@@ -89,11 +94,13 @@ impl Entry<'_> {
                 "birthday" if has_month => Some((Target::Birth(2), "")),
                 name => attributes::meaning(name),
             };
-            let is_translation = *first_languages.entry(name).or_insert(&attribute.language) != &attribute.language;
             let result = match (&attribute.value, meaning) {
                 (_, Some((Target::Derived, _))) => Ok(()),
-                (Some(_), Some((target, _))) if is_translation && target != Target::CommonName => {
-                    Err(format!("{} is left out: it is a translation", quoted(&attribute.lossy())))
+                // A draft joins the values of these targets.
+                (Some(_), Some((Target::Name(_) | Target::Organization(_) | Target::Postal(_), _)))
+                    if is_translation(attribute) =>
+                {
+                    Err(left_out(&attribute.lossy(), "it is a translation"))
                 }
                 (None, _) => Err("the value is left out: it is in another file".to_owned()),
                 (Some(image), None) if PHOTOS.contains(&name) => draft.add_photo(image),

@@ -93,7 +93,7 @@ struct Attribute {
     written: String,
     /// In lower case.
     name: String,
-    /// The option of RFC 3866, such as `lang-ja`, in lower case.
+    /// All options in lower case, such as `lang-ja;phonetic`, if one is a language (RFC 3866).
     language: Option<String>,
     /// `None` for a URL, which is not read.
     value: Option<Vec<u8>>,
@@ -107,7 +107,8 @@ impl Attribute {
             None => (!rest.starts_with('<')).then(|| rest.trim().into()),
         };
         let written = description.split(';').next().unwrap_or_default().trim().to_owned();
-        let language = description.split(';').map(str::to_lowercase).find(|option| option.starts_with("lang-"));
+        let language =
+            description.split_once(';').map(|(_, all)| all.to_lowercase()).filter(|all| all.contains("lang-"));
         Ok(Self { line, name: written.to_lowercase(), written, language, value })
     }
 

@@ -271,3 +271,15 @@ fn translation_of_a_name_does_not_become_part_of_it() {
     check("dn: uid=a\nsn;lang-ja: 山田\nsn: Yamada\n", &["FN:Yamada\nN:Yamada;;;;"], &[remark]);
     check("dn: uid=a\nsn;lang-ja: 山田\n", &["FN:山田\nN:山田;;;;"], &[]);
 }
+
+#[test]
+fn translation_is_no_second_name_or_town_but_may_be_a_second_mail_address() {
+    let remark = r#"line 3: attribute "sn": "やまだ" is left out: it is a translation"#;
+    for options in ["lang-ja;phonetic", "lang-ja-hira"] {
+        check(&format!("dn: uid=a\nsn;lang-ja: 山田\nsn;{options}: やまだ\n"), &["FN:山田\nN:山田;;;;"], &[remark]);
+    }
+    let entry = "dn: cn=A\ncn: A\nstreet: Weg 1\nstreet: Hof\nl: Ulm\nl;lang-ja: ウルム\n";
+    check_addresses(entry, &["WORK:;;Weg 1\\nHof;Ulm;;;"]);
+    let entry = "dn: cn=A\ncn: A\nmail: a@x.example\nmail;lang-ja: b@x.example\n";
+    check(entry, &["FN:A\nN:A;;;;\nEMAIL:a@x.example\nEMAIL:b@x.example"], &[]);
+}

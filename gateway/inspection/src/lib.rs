@@ -40,7 +40,6 @@ use securanet_gateway::{
 };
 use tokio::{sync::Semaphore, time::Instant};
 
-pub use self::resolver::{Resolver, Temporary};
 use self::{
     attachments::Attachments,
     authentication::{Checked, Verifier},
@@ -50,6 +49,10 @@ use self::{
     relay::{Client, Host},
     resolver::{Guarded, Limited},
     results::{Entry, Method},
+};
+pub use self::{
+    relay::is_public,
+    resolver::{Resolver, Temporary},
 };
 
 /// Time for SPF and for the DKIM keys, and for these and DMARC together.

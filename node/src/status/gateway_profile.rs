@@ -60,16 +60,7 @@ pub(crate) fn received(admission: &Admission) -> Result<BTreeMap<String, Gateway
 
 /// Whether other servers can see this address: behind NAT they see another one.
 pub(crate) fn is_public(address: &IpAddr) -> bool {
-    let is_private = match address {
-        // 100.64.0.0/10 (RFC 6598) is common for pods and behind the NAT of a provider.
-        IpAddr::V4(address) => {
-            address.is_private()
-                || address.is_link_local()
-                || matches!(address.to_bits().to_be_bytes(), [100, 64..128, ..])
-        }
-        IpAddr::V6(address) => address.is_unique_local() || address.is_unicast_link_local(),
-    };
-    !is_private && !address.is_loopback() && !address.is_unspecified()
+    securanet_inspection::is_public(*address) && !address.is_unspecified()
 }
 
 fn services(config: &Config, protocol: ListenerProtocol, name: &str) -> Vec<PublicService> {

@@ -62,7 +62,9 @@ pub(crate) fn client(header: &[u8]) -> Client {
     Client::NotUnderstood
 }
 
-pub(crate) const fn is_public(address: IpAddr) -> bool {
+/// Whether an address is neither loopback, private (RFC 1918, RFC 6598, RFC 4193) nor link-local.
+#[must_use]
+pub const fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {
             !(address.is_loopback()

@@ -165,8 +165,8 @@ async fn validity(dns: &impl Resolver, domain: &str, helo: &str) -> Finding {
     let verdict = spf::Check::new(dns, client).run().await.verdict;
     match verdict {
         Verdict::PermError => Finding::Problem("the SPF record is invalid, or needs more than 10 lookups".to_owned()),
-        Verdict::TempError => Finding::NotChecked,
-        _ => Finding::Met,
+        Verdict::TempError | Verdict::None | Verdict::Policy => Finding::NotChecked,
+        Verdict::Pass | Verdict::Fail | Verdict::SoftFail | Verdict::Neutral => Finding::Met,
     }
 }
 

@@ -222,11 +222,12 @@ fn container_of_freshclam_survives_a_refused_download() {
     let container = list(&pod["containers"]).find(|container| container["name"] == "freshclam").unwrap();
     let command: Vec<_> = list(&container["command"]).map(text).collect();
     assert_eq!(command[..2], ["sh", "-c"]);
-    // The status of a refusal, and the kubelet's signal during the pause.
-    let mocks = "freshclam() { echo refused; return 17; }; sleep() { echo paused; kill $$; }";
+    // The status of a refusal, and the kubelet's signal during the second pause.
+    let mocks =
+        "n=0; freshclam() { n=$((n+1)); echo refused; return 17; }; sleep() { echo paused; [ $n -lt 2 ] || kill $$; }";
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(format!("{mocks}\n{}", command[2]));
-    assert_eq!(must(shell, "").unwrap(), "refused\npaused\n");
+    assert_eq!(must(shell, "").unwrap(), "refused\npaused\n".repeat(2));
 }
 
 #[test]

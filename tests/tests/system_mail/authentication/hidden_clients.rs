@@ -1,4 +1,4 @@
-//! Behind source NAT, the status of a store says that SPF and DMARC cause no action.
+//! Behind source NAT or a proxy, the status of a store says that SPF and DMARC cause no action.
 
 use std::{net::Ipv4Addr, time::Duration};
 
@@ -20,11 +20,21 @@ const BALANCER: Ipv4Addr = Ipv4Addr::new(10, 1, 2, 3);
 
 #[test]
 fn status_of_a_store_warns_of_hidden_client_addresses() {
-    in_network(send_through_balancer);
+    in_network(|| {
+        add_address(BALANCER);
+        send_through(BALANCER, &["remote.example"])
+    });
 }
 
-fn send_through_balancer() -> anyhow::Result<()> {
-    add_address(BALANCER);
+#[test]
+fn status_of_a_store_warns_of_a_proxy_on_loopback() {
+    in_network(|| {
+        send_through(Ipv4Addr::LOCALHOST, &["a.example", "b.example", "c.example", "d.example", "e.example"])
+    });
+}
+
+/// Sends a message with each name in EHLO, and expects the warning.
+fn send_through(proxy: Ipv4Addr, names: &[&str]) -> anyhow::Result<()> {
     let sites = Sites::start(&Plan {
         places: vec![Place::new("a", "north", Role::Store), Place::new("g", "north", Role::Gateway)],
         accounts: vec!["ann".to_owned()],
@@ -35,11 +45,13 @@ fn send_through_balancer() -> anyhow::Result<()> {
     ensure!(!status()?.contains("SPF"), "{}", status()?);
 
     let listener = sites.node("g")?.address("smtp").context("no listener")?;
-    let mut smtp = Dialogue::connect_from(BALANCER, listener, Duration::from_secs(60))?;
-    smtp.reply()?;
-    smtp.expect("EHLO remote.example", "250")?;
-    smtp.deliver("s@remote.example", &["ann"], "From: s@remote.example\r\n\r\nx\r\n")?;
+    for name in names {
+        let mut smtp = Dialogue::connect_from(proxy, listener, Duration::from_secs(60))?;
+        smtp.reply()?;
+        smtp.expect(&format!("EHLO {name}"), "250")?;
+        smtp.deliver("s@remote.example", &["ann"], "From: s@remote.example\r\n\r\nx\r\n")?;
+    }
     wait("the store warns", || Ok(status()?.contains("SPF and DMARC actions are off")))?;
-    ensure!(status()?.contains(&format!("such as {BALANCER};")), "{}", status()?);
+    ensure!(status()?.contains(&format!("such as {proxy};")), "{}", status()?);
     Ok(())
 }

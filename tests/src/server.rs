@@ -7,14 +7,20 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU16, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, bail, ensure};
 use tempfile::TempDir;
 
-use crate::cluster::http::Api;
+use crate::{
+    cluster::http::Api,
+    link::{Link, Pipe, Wire},
+};
 
 /// Long enough for a machine with two cores that compiles at the same time.
 const START_PATIENCE: Duration = Duration::from_secs(60);
@@ -152,6 +158,14 @@ impl Server {
         let server = Self::of(folder, kind, options);
         server.write_config()?;
         Ok(server)
+    }
+
+    /// Makes other nodes connect to this member through a link. Call it before the node joins.
+    pub fn put_behind_link(&mut self, wire: &Arc<Wire>) -> anyhow::Result<Link> {
+        let Kind::Member(_, port) = self.kind else { bail!("only a member advertises an address") };
+        let link = Link::start(([127, 0, 0, 1], port).into(), wire.clone(), Wire::new(Pipe::new(), 0))?;
+        self.wrapper = vec!["env".to_owned(), format!("SECURANET_ADVERTISE={}", link.address())];
+        Ok(link)
     }
 
     /// Lets a node join this server's cluster, and starts it.

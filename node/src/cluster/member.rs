@@ -8,7 +8,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -89,6 +92,8 @@ pub(crate) struct ClusterMember {
     problem: Mutex<Option<String>>,
     /// Whether the other stores refuse this one.
     expelled: watch::Sender<bool>,
+    /// Whether another store has connected to this one since the start.
+    is_reached: Arc<AtomicBool>,
 }
 
 impl ClusterMember {
@@ -117,6 +122,7 @@ impl ClusterMember {
             serving: Mutex::default(),
             problem: Mutex::default(),
             expelled: watch::Sender::new(false),
+            is_reached: Arc::default(),
         })
     }
 
@@ -152,6 +158,11 @@ impl ClusterMember {
     /// The node's name.
     pub(crate) fn node(&self) -> &NodeName {
         &self.member.node
+    }
+
+    /// Whether another store has connected to this one since the start.
+    pub(crate) fn is_reached(&self) -> bool {
+        self.is_reached.load(Ordering::Relaxed)
     }
 
     /// Requests the reports of the other stores.
@@ -325,7 +336,22 @@ impl ClusterMember {
         let groups = groups.clone();
         // A node without support for this level could read neither the groups' logs nor their responses.
         let requires = Arc::new(move || groups.levels().highest());
-        Served { nodes, joining, admits: self.node_list.admits(), requires }
+        Served { nodes, joining, admits: self.admits(), requires }
+    }
+
+    /// Admits nodes by the node list, and notes the first store among them.
+    fn admits(&self) -> link::AdmissionCheck {
+        let admits = self.node_list.admits();
+        let node_list = self.node_list.clone();
+        let own = self.member.node.clone();
+        let is_reached = self.is_reached.clone();
+        Arc::new(move |identity: &Identity| {
+            admits(identity)?;
+            if !is_reached.load(Ordering::Relaxed) && identity.node != own && node_list.is_store(&identity.node) {
+                is_reached.store(true, Ordering::Relaxed);
+            }
+            Ok(())
+        })
     }
 
     /// The cluster's identity and keys. The first node creates them; others wait until group 0 has arrived.

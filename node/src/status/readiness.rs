@@ -4,7 +4,7 @@
 //! acknowledged mail could become unavailable. A shard without a majority is a problem of the cluster. If it counted, all nodes
 //! would be taken out of service at once, although the other shards accept its mail.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use securanet_gateway::{
     listener::connection::Shutdown,
@@ -15,30 +15,41 @@ use securanet_raft::{GroupStatus, placement::NEAR_ENTRIES};
 use tokio::task::JoinSet;
 
 use super::{leader_contact::LeaderContact, lost_groups::LostGroups, survey::Survey};
+use crate::cluster::member::ClusterMember;
 
 /// The readiness of a store.
 #[derive(Clone, Default)]
 pub(crate) struct StoreReadiness {
     /// None for a single node, which is its own majority.
-    contact: Option<LeaderContact>,
+    cluster: Option<(Arc<ClusterMember>, LeaderContact)>,
     lost: LostGroups,
 }
 
 impl StoreReadiness {
     /// Starts the checks that need other nodes.
     pub(crate) fn start(client: StoreClient, survey: &Survey, shutdown: &Shutdown, tasks: &mut JoinSet<()>) -> Self {
-        if survey.member.is_none() {
-            return Self::default();
-        }
-        let contact = Some(LeaderContact::start(client, shutdown, tasks));
-        Self { contact, lost: LostGroups::start(survey.clone(), shutdown, tasks) }
+        let Some(member) = survey.member.clone() else { return Self::default() };
+        let cluster = Some((member, LeaderContact::start(client, shutdown, tasks)));
+        Self { cluster, lost: LostGroups::start(survey.clone(), shutdown, tasks) }
     }
 
     /// Whether the store with these groups is ready; the error is the reason.
     pub(crate) fn check(&self, groups: &[GroupStatus]) -> Result<(), String> {
         of_store(groups, &self.lost.get())?;
-        self.contact.as_ref().map_or(Ok(()), LeaderContact::check)
+        let Some((member, contact)) = &self.cluster else { return Ok(()) };
+        contact.check()?;
+        reachable(groups, member.is_reached())
     }
+}
+
+/// Whether other voters can connect to this store. A leader needs only its own connections, so a store can lead all groups
+/// while the others still connect to its old address, and can send it no mail.
+fn reachable(groups: &[GroupStatus], is_reached: bool) -> Result<(), String> {
+    let has_other_voters = |group: &GroupStatus| group.voters.iter().any(|voter| *voter != group.replica);
+    if is_reached || !groups.iter().any(has_other_voters) {
+        return Ok(());
+    }
+    Err("no other store has reached this store since its start: check cluster.advertise and DNS".to_owned())
 }
 
 /// Whether the replicas of a store are ready; `lost` are the groups without a majority.
@@ -155,6 +166,14 @@ pub(crate) mod tests {
         assert_eq!(after(|group| group.committed = None), Ok(()), "a new leader before its first commit");
         let all = [0, 1].map(|group| GroupStatus { clock_ahead_millis: 3_600_000, ..status(group) });
         assert!(of_store(&all, &none).expect_err("a wrong clock").contains("this node's clock is 3600 s behind"));
+    }
+
+    #[test]
+    fn only_voter_waits_for_no_other_store() {
+        let alone = GroupStatus { voters: [2].into(), ..status(0) };
+        assert_eq!(reachable(std::slice::from_ref(&alone), false), Ok(()));
+        assert!(reachable(&[alone, status(1)], false).expect_err("not reached").starts_with("no other store"));
+        assert_eq!(reachable(&[status(1)], true), Ok(()));
     }
 
     #[test]

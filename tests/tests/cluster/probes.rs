@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use securanet_tests::{
+    link::{Pipe, Wire},
     probes::{get, wait_until},
     server::{Options, Server, free_port},
 };
@@ -82,4 +83,36 @@ fn nodes_are_ready_during_an_election_and_unready_without_a_majority() {
     assert_eq!(readiness(&c).0, 503);
     b.restart().unwrap();
     wait_until("all are ready again", || [&b, &c, &gateway].iter().all(|node| readiness(node).0 == 200));
+}
+
+#[test]
+fn restarted_store_that_leads_is_unready_until_another_store_reaches_it() {
+    let mut a = Server::create_cluster("a", &[]).unwrap();
+    let mut b = Server::member("b", with_probes()).unwrap();
+    let mut c = Server::member("c", with_probes()).unwrap();
+    let to_b = Wire::new(Pipe::new(), 0);
+    let _link = b.put_behind_link(&to_b).unwrap();
+    a.add_node(&mut b).unwrap();
+    a.add_node(&mut c).unwrap();
+    wait_until("all three vote", || status(&c)["survives"]["any_node"] == true);
+    a.kill();
+    wait_until("other nodes lead", || {
+        let status = status(&c);
+        status["groups"].as_array().unwrap().iter().all(|group| group["leader"] == "b" || group["leader"] == "c")
+    });
+    // In this order b has the longer logs, so it wins each election.
+    c.terminate().unwrap();
+    b.terminate().unwrap();
+
+    // As when DNS still has the old address of a pod: b reaches c, and c does not reach b.
+    to_b.cut();
+    c.restart().unwrap();
+    b.restart().unwrap();
+    wait_until("b leads all groups", || {
+        let (code, reason) = readiness(&b);
+        assert_eq!(code, 503);
+        reason.starts_with("no other store has reached this store")
+    });
+    to_b.heal();
+    wait_until("both are ready", || [&b, &c].iter().all(|node| readiness(node).0 == 200));
 }

@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-engine", &["securanet-model", "securanet-kv"]),
     ("securanet-blob", &["securanet-model", "securanet-kv", "securanet-text"]),
     ("securanet-wire", &["securanet-model"]),
+    ("securanet-backup", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob"]),
     ("securanet-raft", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob", "securanet-wire"]),
     ("securanet-gateway", &["securanet-model", "securanet-wire"]),
     ("securanet-smtp", &["securanet-gateway", "securanet-text"]),
@@ -48,7 +49,8 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("rocksdb", &["securanet-kv"]),
     ("hickory-resolver", &["securanet-dns"]),
     ("mail-auth", &["securanet-inspection"]),
-    ("quick-xml", &["securanet-dav", "securanet-web"]),
+    ("quick-xml", &["securanet-backup", "securanet-dav", "securanet-web"]),
+    ("object_store", &["securanet-backup"]),
 ];
 
 /// Crates of pure values and functions: no runtime, no sockets, no randomness, no clock.

@@ -36,7 +36,7 @@ pub use budget::{Budget, Owner, Reservation};
 pub use error::BlobError;
 pub use intake::{Intake, IntakeSettings, Spool};
 pub use keys::ContentKeys;
-pub use open::OpenBlob;
+pub use open::{OpenBlob, StoredChunk};
 pub use reader::Reader;
 pub use seal::{open_summary, seal_prefix};
 pub use store::{BlobStore, Lease, Put, Verified};

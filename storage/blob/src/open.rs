@@ -18,6 +18,24 @@ pub struct OpenBlob {
     last: Option<(u32, Vec<u8>)>,
 }
 
+/// A part of a blob as it is stored, with a valid checksum.
+pub struct StoredChunk {
+    /// Whether its data is a zstd frame.
+    pub is_zstd: bool,
+    /// Size in bytes of its content.
+    pub size_bytes: usize,
+    pub(crate) row: Vec<u8>,
+    pub(crate) data_at: usize,
+}
+
+impl StoredChunk {
+    /// Its content, or the zstd frame of it.
+    #[must_use]
+    pub fn data(&self) -> &[u8] {
+        &self.row[self.data_at..]
+    }
+}
+
 impl OpenBlob {
     pub(crate) const fn new(store: Arc<BlobStore>, pin: Pin, header: Header) -> Self {
         Self { store, pin, header, last: None }
@@ -27,6 +45,11 @@ impl OpenBlob {
     #[must_use]
     pub const fn size_bytes(&self) -> u64 {
         self.header.size_bytes
+    }
+
+    /// Its parts in order, without decompressing them. The errors are those of [`Self::read`].
+    pub fn stored_chunks(&self) -> impl Iterator<Item = Result<StoredChunk, BlobError>> {
+        (0..self.header.chunks).map(|index| self.store.stored_chunk(&self.pin.id(), &self.header, index))
     }
 
     /// The bytes `range` of the content, at most 1 MiB.

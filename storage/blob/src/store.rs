@@ -23,8 +23,8 @@ use crate::{
     BlobError,
     codec::Codecs,
     lease::{Leases, Pin},
-    open::{OpenBlob, read_range},
-    stored::{self, Header, Table, chunk_count, chunk_key, decode_chunk, encode_chunk},
+    open::{OpenBlob, StoredChunk, read_range},
+    stored::{self, ChunkCodec, Header, Table, chunk_count, chunk_key, decode_chunk, encode_chunk},
     sync::GroupSync,
 };
 
@@ -305,15 +305,26 @@ impl BlobStore {
     }
 
     pub(crate) fn chunk(&self, id: &BlobId, header: &Header, index: u32) -> Result<Vec<u8>, BlobError> {
-        let damaged = |what| BlobError::Damaged { id: *id, what: format!("chunk {index}: {what}") };
+        let chunk = self.stored_chunk(id, header, index)?;
+        let codec = if chunk.is_zstd { ChunkCodec::Zstd } else { ChunkCodec::Plain };
+        self.codecs.expand(codec, chunk.data(), chunk.size_bytes).map_err(|what| damaged_chunk(id, index, &what))
+    }
+
+    pub(crate) fn stored_chunk(&self, id: &BlobId, header: &Header, index: u32) -> Result<StoredChunk, BlobError> {
+        let damaged = |what: String| damaged_chunk(id, index, &what);
         let key = chunk_key(id, index);
         let row = self.kv.get(&key)?.ok_or_else(|| damaged("missing".to_owned()))?;
         let size_bytes = header.chunk_size_bytes(index);
         let (codec, stored) = decode_chunk(&key, &row, size_bytes).map_err(damaged)?;
-        self.codecs.expand(codec, stored, size_bytes).map_err(damaged)
+        let data_at = row.len() - stored.len();
+        Ok(StoredChunk { is_zstd: codec == ChunkCodec::Zstd, size_bytes, row, data_at })
     }
 
     pub(crate) fn is_grace_over(&self, header: &Header, now: UnixMillis) -> bool {
         header.put_at.plus_millis(self.grace_millis) <= now
     }
+}
+
+fn damaged_chunk(id: &BlobId, index: u32, what: &str) -> BlobError {
+    BlobError::Damaged { id: *id, what: format!("chunk {index}: {what}") }
 }

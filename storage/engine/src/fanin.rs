@@ -13,15 +13,19 @@
 //! delivery with refusals are stored with its key: the queue must learn them even when the first reply was lost, or a
 //! refused recipient would be settled as delivered (promise P2).
 
-use securanet_kv::KeyRange;
+use securanet_kv::{KeyRange, Read};
 use securanet_model::{
-    UnixMillis,
+    GroupId, UnixMillis,
     delivery::{Deliver, DeliverReply, Delivered, DeliveryKey},
     limits::FANOUT_WINDOW_MAX,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{EngineError, account, keys::Table, tx::Tx};
+use crate::{
+    EngineError, account,
+    keys::{Space, Table},
+    tx::{ReadView, Tx},
+};
 
 /// Keys that may remain below the watermark before they are deleted: one range deletion covers many deliveries.
 const COLLECT_EVERY_KEYS: u64 = 1024;
@@ -70,6 +74,17 @@ pub(crate) fn deliver(tx: &mut Tx<'_>, clock: UnixMillis, deliver: &Deliver) -> 
         tx.put_record(source_key, &source);
     }
     Ok(DeliverReply::Outcomes(outcomes))
+}
+
+/// Whether the group whose state `view` shows has applied the delivery with this sequence from a queue.
+///
+/// # Errors
+/// [`EngineError`].
+pub fn has_delivery(view: &dyn Read, space: Space, queue: GroupId, sequence: u64) -> Result<bool, EngineError> {
+    let view = ReadView::new(view, space);
+    let source: Option<Source> = view.get_record(&view.key(Table::FanInSource).u32(queue.get()))?;
+    let key = view.key(Table::FanInKey).u32(queue.get()).u64(sequence);
+    Ok(source.is_some_and(|source| sequence < source.settled_below) || view.get_record::<AppliedKey>(&key)?.is_some())
 }
 
 const fn in_window(source: &Source, key: &DeliveryKey) -> bool {

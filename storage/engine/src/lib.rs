@@ -44,6 +44,7 @@ use securanet_model::{
 
 pub use crate::{
     admission::{Admission, admit, delivery_rows},
+    fanin::has_delivery,
     keys::Space,
 };
 use crate::{

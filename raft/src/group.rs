@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use crate::{
-    RaftError, Settings,
+    LogHold, RaftError, Settings,
     batch::Batcher,
     freshness::FollowerFreshness,
     gate::Gate,
@@ -322,12 +322,16 @@ impl Group {
         self.missing_blobs.load(Ordering::Relaxed)
     }
 
+    pub(crate) const fn log(&self) -> &GroupLog {
+        &self.log
+    }
+
     pub(crate) fn log_bytes(&self) -> u64 {
         self.log.ends().bytes
     }
 
-    /// Lets openraft purge the log up to the flushed state, except what the retention policy keeps.
-    pub(crate) async fn purge(&self, settings: &Settings, node_log_bytes: u64) {
+    /// Lets openraft purge the log up to the flushed state, except what the retention policy or a backup keeps.
+    pub(crate) async fn purge(&self, settings: &Settings, hold: Option<&LogHold>, node_log_bytes: u64) {
         let Some(flushed) = self.replica.flushed() else { return };
         self.update_slowest();
         let (slowest, slowest_stalled) = self.slowest.get();
@@ -337,6 +341,7 @@ impl Group {
         let has_room = (settings.has_room)();
         let situation = LogSituation { flushed: flushed_index, slowest, slowest_stalled, bytes, has_room };
         let Some(upto) = settings.retention.purge_upto(situation) else { return };
+        let upto = hold.and_then(|hold| hold.limit(self.id, &situation)).map_or(upto, |limit| limit.min(upto));
         if self.log.ends().purged.is_some_and(|purged| purged.index >= upto) {
             return;
         }

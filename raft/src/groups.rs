@@ -1,5 +1,8 @@
 //! All groups of a node: opens them, routes requests and queries, does periodic maintenance, shuts down.
 
+mod backup;
+mod references;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::AtomicU64},
@@ -20,7 +23,8 @@ use tokio::{
 };
 
 use crate::{
-    GroupStatus, RaftError, Settings, Stores,
+    GroupStatus, LogHold, RaftError, Settings, Stores,
+    archive::HeldViews,
     clock_alarm::ClockAlarm,
     clocks::Clocks,
     copies,
@@ -60,6 +64,8 @@ struct Inner {
     flusher: Flusher,
     clock_alarm: ClockAlarm,
     gauges: Gauges,
+    hold: Option<Arc<LogHold>>,
+    held_views: HeldViews,
     /// Set when shutting down begins: nothing new is accepted.
     draining: watch::Sender<bool>,
     /// Set when all pending requests are answered.
@@ -76,10 +82,10 @@ impl Groups {
     /// a log that has lost synced writes, a disk error.
     pub fn open(settings: Settings, stores: &Stores) -> BoxFuture<'_, Result<Self, RaftError>> {
         // Boxed: the body of an async function is compiled in each crate that awaits it, and this one contains openraft.
-        Box::pin(Self::start(settings, stores))
+        Box::pin(Self::start(settings, stores, None))
     }
 
-    async fn start(settings: Settings, stores: &Stores) -> Result<Self, RaftError> {
+    async fn start(settings: Settings, stores: &Stores, hold: Option<Arc<LogHold>>) -> Result<Self, RaftError> {
         settings.check()?;
         stores.lost_writes().map_or(Ok(()), |lost| Err(RaftError::LostWrites(lost)))?;
         let log = LogStore::open(stores.log.clone(), settings.log_cache_bytes_max, settings.fatal.clone())?;
@@ -123,6 +129,8 @@ impl Groups {
             flusher,
             clock_alarm: ClockAlarm::default(),
             gauges: Gauges::default(),
+            hold,
+            held_views: HeldViews::default(),
             draining: watch::Sender::new(false),
             answered: watch::Sender::new(false),
             tasks: Mutex::default(),
@@ -367,35 +375,6 @@ impl Groups {
         Ok(states.into_iter().map(|(replica, is_missing_blobs)| (ReplicaId::new(replica), is_missing_blobs)).collect())
     }
 
-    /// Whether a state, one being staged, or an unpurged log entry on this node names these blobs. In the same order.
-    /// May block on the disk.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`] before [`Groups::replayed`]; [`StoreError::Damaged`].
-    pub fn reachable(&self, blobs: &[BlobId]) -> Result<Vec<bool>, StoreError> {
-        if !self.replayed() {
-            return Err(StoreError::Unavailable("not all groups have replayed their logs".to_owned()));
-        }
-        // The log before the state: an entry is purged only when its changes are durable in the state.
-        let pins = self.0.log.pins();
-        let mut reachable: Vec<bool> = blobs.iter().map(|blob| pins.contains(blob)).collect();
-        let query = Query::BlobsReachable(blobs.to_vec());
-        for group in self.0.router.groups.values() {
-            let (view, spaces) = group.replica.all_views();
-            for space in spaces {
-                let error = |error| RaftError::Engine { group: group.id(), error };
-                match securanet_engine::answer(&*view, space, &query).map_err(error)? {
-                    Answer::BlobsReachable(named) if named.len() == blobs.len() => {
-                        reachable.iter_mut().zip(named).for_each(|(reachable, named)| *reachable |= named);
-                    }
-                    Answer::WrongGroup => {}
-                    other => return Err(StoreError::Internal(format!("unexpected reply from the engine: {other:?}"))),
-                }
-            }
-        }
-        Ok(reachable)
-    }
-
     /// Makes all applied entries durable in the state, and purges the logs up to there. Before a blob without
     /// references is deleted, the removal of its last reference must be durable: this ensures it.
     ///
@@ -450,7 +429,7 @@ impl Inner {
     async fn purge(&self) {
         let groups = || self.router.groups.values();
         let log_bytes = groups().map(|group| group.log_bytes()).sum();
-        join_all(groups().map(|group| group.purge(&self.settings, log_bytes))).await;
+        join_all(groups().map(|group| group.purge(&self.settings, self.hold.as_deref(), log_bytes))).await;
     }
 
     async fn maintain(self: &Arc<Self>) {

@@ -27,6 +27,7 @@ pub mod fuzz;
 
 mod admission;
 mod ahead;
+mod archive;
 mod batch;
 mod boot_clock;
 mod clock_alarm;
@@ -65,6 +66,7 @@ mod stores;
 mod types;
 mod watches;
 
+pub use archive::{ArchivedEntry, HeldState, LogHold};
 pub use clocks::{describe_clock_offset, is_wrong_clock};
 pub use digest::{GroupDigest, TableDigest, digests};
 pub use error::{FatalHook, RaftError, abort_process};

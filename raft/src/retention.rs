@@ -10,6 +10,8 @@
 //! [`RetentionPolicy::bytes`] in total, or its disk is full, none counts. Such members need a snapshot. All voters keep
 //! the log: any of them may lead when a member comes back. The leader knows the progress of each member, and sends that
 //! of the slowest with its heartbeats.
+//!
+//! A backup keeps entries too, within lower limits: see [`crate::LogHold`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

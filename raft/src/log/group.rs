@@ -77,6 +77,12 @@ impl GroupLog {
         self.read(id.index, id.index + 1).is_ok_and(|entries| entries.first().is_some_and(|entry| entry.log_id == id))
     }
 
+    /// The first [`READ_BYTES_MAX`] of the entries from `start` to before `end`, as far as the log has them.
+    pub(crate) fn read_limited(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let start = start.max(self.ends().purged.map_or(0, |purged| purged.index + 1));
+        self.read(start, self.tail.end_within(start, end, READ_BYTES_MAX))
+    }
+
     /// Entries from `start` to before `end`, as far as the log has them.
     fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         if start >= end {

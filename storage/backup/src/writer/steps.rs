@@ -1,0 +1,236 @@
+//! Chooses the writer's next step, recovers from errors, and reports the state.
+
+use std::{sync::Arc, time::Duration};
+
+use securanet_kv::KeyValue;
+use securanet_model::{GroupId, UnixMillis};
+
+use super::{
+    Control, Settings, Source, Status,
+    ledger::{Ledger, Saved},
+    packs::Uplink,
+    read_back,
+    schedule::{self, Rounds, is_over},
+    session::{self, Session},
+};
+use crate::{
+    BackupError, BackupKey,
+    destination::{Destination, Protection},
+};
+
+/// Time between two checks of the destination's lock and of its newest manifests.
+const CHECK_MILLIS: u64 = 3600 * 1000;
+/// The longest pause after an error, or while the cluster is paused.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The writer of one store.
+pub struct Writer {
+    settings: Settings,
+    source: Box<dyn Source>,
+    uplink: Uplink,
+    session: Option<Session>,
+    rounds: Rounds,
+    /// A request for a new chain that no session has taken yet.
+    full: Option<UnixMillis>,
+    checked: Option<UnixMillis>,
+    protection: Option<Protection>,
+    error: Option<BackupError>,
+    /// Why the last attempt to read a pack back failed.
+    read_error: Option<BackupError>,
+    is_paused: bool,
+}
+
+impl Writer {
+    /// A writer that keeps its own data in `ledger`. It contacts the destination in its first step.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub fn new(
+        settings: Settings,
+        source: Box<dyn Source>,
+        destination: Arc<dyn Destination>,
+        key: BackupKey,
+        ledger: Arc<dyn KeyValue>,
+    ) -> Result<Self, BackupError> {
+        let bytes_per_second = settings.bytes_per_second;
+        let uplink = Uplink { destination, key, ledger: Ledger(ledger), control: Arc::default(), bytes_per_second };
+        let saved = uplink.ledger.load()?;
+        uplink.control.note_last_full(saved.last_full);
+        session::keep_logs(&saved, &*source);
+        let writer = Self {
+            settings,
+            source,
+            uplink,
+            session: None,
+            rounds: Rounds::default(),
+            full: None,
+            checked: None,
+            protection: None,
+            error: None,
+            read_error: None,
+            is_paused: false,
+        };
+        writer.publish(&saved);
+        Ok(writer)
+    }
+
+    /// Its requests and its status.
+    #[must_use]
+    pub const fn control(&self) -> &Arc<Control> {
+        &self.uplink.control
+    }
+
+    pub(super) const fn destination(&self) -> &Arc<dyn Destination> {
+        &self.uplink.destination
+    }
+
+    /// Does the most urgent work, and returns the time until the next step.
+    pub fn step(&mut self) -> Duration {
+        let requests = self.uplink.control.take_requests();
+        requests.until.into_iter().for_each(|time| self.rounds.want(time));
+        self.full = self.full.or(requests.full);
+        let rounds = self.rounds.clone();
+        let pause = self.work().unwrap_or_else(|error| {
+            self.session = None;
+            self.rounds = rounds;
+            self.rounds.hurry();
+            if error != BackupError::Stopped {
+                self.note(Some(error));
+            }
+            self.retry_pause()
+        });
+        match &self.session {
+            Some(session) => self.publish(&session.saved),
+            None => self.publish(&self.uplink.ledger.load().unwrap_or_default()),
+        }
+        pause
+    }
+
+    fn retry_pause(&self) -> Duration {
+        RETRY_PAUSE.min(self.settings.interval)
+    }
+
+    fn work(&mut self) -> Result<Duration, BackupError> {
+        let source = &*self.source;
+        self.is_paused = source.is_paused().map_err(|why| BackupError::Source { group: GroupId::DIRECTORY, why })?;
+        if self.is_paused {
+            self.session = None;
+            self.error = None;
+            return Ok(self.retry_pause());
+        }
+        let mut session = self.checked_session()?;
+        let pause = self.work_in(&mut session)?;
+        self.session = Some(session);
+        Ok(pause)
+    }
+
+    /// The session, or a new one if the destination has changed.
+    fn checked_session(&mut self) -> Result<Session, BackupError> {
+        let now = self.source.now();
+        let is_due = self.checked.is_none_or(|checked| is_over(checked, CHECK_MILLIS, now));
+        let session = match self.session.take() {
+            Some(session) if !is_due => return Ok(session),
+            Some(session) if session.is_intact()? => session,
+            _ => Session::resume(&self.uplink, &self.settings)?,
+        };
+        self.protection = Some(self.uplink.destination.protection()?);
+        self.checked = Some(now);
+        Ok(session)
+    }
+
+    fn work_in(&mut self, session: &mut Session) -> Result<Duration, BackupError> {
+        let now = self.source.now();
+        let newest = session.saved.chains.last();
+        let is_requested = self.full.is_some() && newest.is_none_or(|chain| chain.is_complete);
+        if is_requested || schedule::is_chain_due(newest, &self.settings, now) {
+            session.saved.last_full = self.full.or(session.saved.last_full);
+            session.begin_chain(&self.settings, now)?;
+        }
+        self.full = None;
+        let wait = self.rounds.wait(self.settings.interval, now);
+        if wait.is_zero() {
+            self.rounds.begin(now);
+            let round = session.round(&*self.source, &self.settings, now)?;
+            self.note(round.error);
+            if round.is_behind {
+                self.rounds.hurry();
+                return Ok(Duration::ZERO);
+            }
+        }
+        // Also after a round: if rounds take longer than their interval, snapshots still advance.
+        let is_busy = self.snapshot_step(session)? || self.read_back_step(session)?;
+        Ok(if is_busy { Duration::ZERO } else { self.rounds.wait(self.settings.interval, self.source.now()) })
+    }
+
+    /// Begins or continues a snapshot; false if none is due.
+    fn snapshot_step(&mut self, session: &mut Session) -> Result<bool, BackupError> {
+        let source = &*self.source;
+        let Some(newest) = session.saved.chains.last() else { return Ok(false) };
+        let due = schedule::due_snapshots(newest, &source.groups(), &self.settings, source.now());
+        if !session.begin_snapshot(source, &due) {
+            if !session.postponed.is_empty() {
+                // A group that starts is readable within seconds.
+                self.rounds.soon(self.retry_pause(), source.now());
+            }
+            return Ok(false);
+        }
+        session.continue_snapshot(source)?.into_iter().for_each(|from| self.rounds.want(from));
+        Ok(true)
+    }
+
+    /// Reads a pack of the newest chain again; false if none is due.
+    fn read_back_step(&mut self, session: &mut Session) -> Result<bool, BackupError> {
+        let Some(chain) = session.saved.chains.last_mut() else { return Ok(false) };
+        match read_back::step(&self.uplink, chain, self.source.now()) {
+            Ok(false) => return Ok(false),
+            Ok(true) => self.read_error = None,
+            Err(error) if error.is_in_object() => {
+                tracing::error!(%error, "backup damaged, beginning a new chain; check the destination");
+                chain.is_damaged = true;
+                session.saved.damage = Some(error.to_string());
+            }
+            Err(error @ BackupError::Destination(_)) => {
+                tracing::warn!(%error, "backup not read back, retrying in a day");
+                self.read_error = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// Notes the result of a round; logs only a change.
+    fn note(&mut self, error: Option<BackupError>) {
+        match (&self.error, &error) {
+            (None, Some(error)) => tracing::warn!(%error, "backup failed, retrying"),
+            (Some(_), None) => tracing::info!("backup continues"),
+            _ => {}
+        }
+        self.error = error;
+    }
+
+    fn publish(&self, saved: &Saved) {
+        let groups = self.source.groups();
+        let now = self.source.now();
+        let newest = saved.chains.last();
+        // The manifest with the newest times may not have arrived.
+        let confirmed = saved.unsent.as_ref().map(|_| self.uplink.control.status().restorable_until);
+        let until = |group: &GroupId| saved.chains.iter().filter_map(|chain| chain.until(*group)).max();
+        let waiting = groups.iter().filter(|group| newest.is_none_or(|chain| !chain.covers(**group))).count();
+        self.uplink.control.publish(Status {
+            restorable_until: confirmed.unwrap_or_else(|| groups.iter().map(until).min().flatten()),
+            chain_started: saved.chains.first().map(|chain| chain.started),
+            is_full_pending: self.full.is_some() || newest.is_none_or(|chain| !chain.is_complete),
+            is_chain_overdue: saved
+                .chains
+                .first()
+                .is_some_and(|chain| schedule::is_overdue(chain, &self.settings, now)),
+            groups_waiting: u32::try_from(waiting).unwrap_or(u32::MAX),
+            stored_bytes: saved.chains.iter().map(|chain| chain.stored_bytes).sum(),
+            lost_blobs: newest.map_or(0, |chain| chain.lost_blobs.values().sum()),
+            damage: saved.damage.clone(),
+            error: self.error.as_ref().or(self.read_error.as_ref()).map(BackupError::to_string),
+            protection: self.protection.clone(),
+            is_paused: self.is_paused,
+        });
+    }
+}

@@ -98,7 +98,9 @@ fn nearest(before: Option<UnixMillis>, after: Option<UnixMillis>) -> String {
         (Some(before), Some(after)) => format!("the nearest restorable times are {before} and {after}"),
         (Some(before), None) => format!("the newest restorable time is {before}"),
         (None, Some(after)) => format!("the oldest restorable time is {after}"),
-        (None, None) => "no time is covered for all groups; `latest` takes each group as far as it is covered".to_owned(),
+        (None, None) => {
+            "no time is covered for all groups; `latest` takes each group as far as it is covered".to_owned()
+        }
     }
 }
 

@@ -38,7 +38,8 @@ impl BackupKey {
             return Err(wrong(format!("this is not a backup key, which begins with {LABEL}")));
         };
         let digits: Option<Vec<u8>> = digits.chars().map(|digit| u8::try_from(digit.to_digit(16)?).ok()).collect();
-        let digits = Zeroizing::new(digits.ok_or_else(|| wrong("the key has a character other than 0-9 and a-f".into()))?);
+        let digits =
+            Zeroizing::new(digits.ok_or_else(|| wrong("the key has a character other than 0-9 and a-f".into()))?);
         let expected = 2 * (32 + ID_BYTES);
         if digits.len() != expected {
             return Err(wrong(format!("the key has {} digits instead of {expected}", digits.len())));

@@ -21,7 +21,8 @@ use crate::BackupError;
 /// The object that [`Destination::prepare`] creates. An empty mount point lacks it.
 pub const MARKER: &str = "securanet-backup.txt";
 /// Its content.
-const MARKER_TEXT: &str = "Backups of SecuraNET Mail. Read them with `securanet backup list`. Do not delete this file.\n";
+const MARKER_TEXT: &str =
+    "Backups of SecuraNET Mail. Read them with `securanet backup list`. Do not delete this file.\n";
 
 /// A stored object.
 #[derive(Clone, PartialEq, Eq, Debug)]

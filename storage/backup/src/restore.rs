@@ -1,0 +1,171 @@
+//! Rebuilds the states and blobs of all groups as they were at one time.
+//!
+//! Each group is replayed up to its first entry that is stamped after that time. The clocks of the leaders differ, so a
+//! queue may by then have settled a delivery that its target has not applied. The target is then replayed further,
+//! without skipping an entry, until it has.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use securanet_blob::BlobStore;
+use securanet_engine::Space;
+use securanet_kv::{KeyValue, Read};
+use securanet_model::{
+    Answer, BlobId, Command, GroupId, Query, UnixMillis, delivery::QueueCommand, report::LogPosition, request::Proposal,
+};
+
+use crate::{
+    BackupError,
+    read::{Moment, Plan, Replay},
+};
+
+/// A delivery that was settled this long before the end of all groups is in its target, whatever the clocks say.
+const SETTLED_LONG_AGO_MILLIS: u64 = 60_000;
+/// Blobs that are looked up at once.
+const BLOBS_PER_PAGE: u32 = 10_000;
+
+/// The result of a restore.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Restored {
+    /// The last entry that each group has applied.
+    pub positions: BTreeMap<GroupId, LogPosition>,
+    /// Blobs that the states name and the backup cannot provide.
+    pub lost_blobs: Vec<LostBlob>,
+    /// By target: deliveries that their queue has settled, and that are after the end of the target's backup.
+    pub lost_deliveries: BTreeMap<GroupId, u64>,
+}
+
+/// A blob that cannot be restored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LostBlob {
+    /// Its id.
+    pub blob: BlobId,
+    /// The reason.
+    pub why: String,
+}
+
+/// What a restore is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// It loads the snapshot of a group and applies its log.
+    State(GroupId),
+    /// It copies the blobs of a group.
+    Blobs(GroupId),
+}
+
+/// A delivery that a queue has settled.
+struct Settled {
+    queue: GroupId,
+    target: GroupId,
+    sequence: u64,
+}
+
+/// Writes the groups of a plan into generation 0 of `state`, and their blobs into `blobs`; durable when it returns. Rows
+/// of an interrupted attempt are replaced, and its blobs are not read again.
+///
+/// # Errors
+/// Damage in the rows or logs that the plan needs, and the errors of the destination and of the stores.
+pub fn restore(
+    plan: &Plan,
+    state: &Arc<dyn KeyValue>,
+    blobs: &BlobStore,
+    now: UnixMillis,
+    report: &dyn Fn(Step),
+) -> Result<Restored, BackupError> {
+    let earliest_end = plan.groups.iter().map(|group| group.until()).fold(plan.time(), UnixMillis::min);
+    let recent =
+        if plan.missing.is_empty() { earliest_end.minus_millis(SETTLED_LONG_AGO_MILLIS) } else { UnixMillis::new(0) };
+    let mut replays = BTreeMap::new();
+    let mut settled = Vec::new();
+    for source in &plan.groups {
+        let group = source.period.group;
+        report(Step::State(group));
+        let mut replay = Replay::load(source, state.clone())?;
+        let is_due = |proposal: &Proposal| !matches!(plan.moment, Moment::At(time) if proposal.stamp > time);
+        while replay.peek()?.is_some_and(|next| next.proposal.as_ref().is_none_or(is_due)) {
+            let proposal = replay.step()?.and_then(|applied| applied.proposal);
+            settled.extend(proposal.iter().filter(|proposal| proposal.stamp >= recent).flat_map(settled_by));
+        }
+        replay.rest();
+        replays.insert(group, replay);
+    }
+    let mut restored =
+        Restored { lost_deliveries: complete_deliveries(&mut replays, &**state, settled)?, ..Restored::default() };
+    state.flush()?;
+    for (group, replay) in replays {
+        report(Step::Blobs(group));
+        restored.positions.insert(group, replay.position());
+        for_blobs(&**state, replay.space(), |page| {
+            let mut absent = page.to_vec();
+            // A blob with a damaged header is written again.
+            absent.retain(|blob| !blobs.contains(*blob).unwrap_or(false));
+            restored.lost_blobs.extend(replay.copy_blobs(&absent, blobs, now)?);
+            Ok(())
+        })?;
+    }
+    // Several groups may name a blob, and another one may have provided it.
+    restored.lost_blobs.retain(|lost| !blobs.contains(lost.blob).unwrap_or(false));
+    restored.lost_blobs.sort_by_key(|lost| lost.blob);
+    restored.lost_blobs.dedup_by_key(|lost| lost.blob);
+    blobs.sync()?;
+    Ok(restored)
+}
+
+/// Replays targets until they have these deliveries; returns how many each one lacks at its end.
+fn complete_deliveries(
+    replays: &mut BTreeMap<GroupId, Replay>,
+    state: &dyn Read,
+    mut settled: Vec<Settled>,
+) -> Result<BTreeMap<GroupId, u64>, BackupError> {
+    let mut lost = BTreeMap::new();
+    while let Some(Settled { queue, target, sequence }) = settled.pop() {
+        while !securanet_engine::has_delivery(state, Space { group: target, generation: 0 }, queue, sequence)? {
+            let Some(applied) = replays.get_mut(&target).map(Replay::step).transpose()?.flatten() else {
+                *lost.entry(target).or_default() += 1;
+                break;
+            };
+            settled.extend(applied.proposal.iter().flat_map(settled_by));
+        }
+    }
+    Ok(lost)
+}
+
+fn settled_by(proposal: &Proposal) -> impl Iterator<Item = Settled> {
+    proposal.requests.iter().flat_map(|request| {
+        request.commands.iter().filter_map(|command| match command {
+            Command::Queue(QueueCommand::Settle { target, sequence, .. }) => {
+                Some(Settled { queue: request.group, target: *target, sequence: *sequence })
+            }
+            _ => None,
+        })
+    })
+}
+
+/// The blobs that a state names after this one, ascending.
+pub(crate) fn blob_page(
+    state: &dyn Read,
+    space: Space,
+    after: Option<BlobId>,
+    rows_max: u32,
+) -> Result<Vec<BlobId>, BackupError> {
+    match securanet_engine::answer(state, space, &Query::Blobs { after, rows_max })? {
+        Answer::Blobs(page) => Ok(page),
+        other => Err(BackupError::Local(format!("unexpected reply from the engine: {other:?}"))),
+    }
+}
+
+/// Calls `each` with the blobs that a state names, some at a time.
+pub(crate) fn for_blobs(
+    state: &dyn Read,
+    space: Space,
+    mut each: impl FnMut(&[BlobId]) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let mut after = None;
+    loop {
+        let page = blob_page(state, space, after, BLOBS_PER_PAGE)?;
+        if page.is_empty() {
+            return Ok(());
+        }
+        each(&page)?;
+        after = page.last().copied();
+    }
+}

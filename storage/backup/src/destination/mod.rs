@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     directory::Directory,
-    s3::{Bucket, BucketSettings},
+    s3::{Bucket, BucketSettings, Credentials, fuzz_listing},
 };
 use crate::BackupError;
 

@@ -4,6 +4,7 @@
 //! in place.
 
 pub(crate) mod addresses;
+pub(crate) mod backup;
 mod check;
 pub(crate) mod delivery;
 pub(crate) mod egress;
@@ -36,6 +37,7 @@ use toml::de::{DeTable, Deserializer};
 
 pub(crate) use self::listener::{BareNewline, Listener, ListenerProtocol, Tls};
 use self::{
+    backup::Backup,
     check::InvalidValue,
     delivery::Delivery,
     enrolment::Enrolment,
@@ -71,6 +73,8 @@ pub(crate) struct Config {
     /// Limits of the store.
     #[serde(default)]
     pub(crate) store: Store,
+    /// Continuous backup to a directory or an S3 bucket.
+    pub(crate) backup: Option<Backup>,
     /// The IMAP service of a gateway.
     #[serde(default)]
     pub(crate) imap: Imap,
@@ -323,6 +327,7 @@ impl Config {
             cluster.resolve_paths(folder);
         }
         self.enrolment.iter_mut().for_each(|enrolment| enrolment.resolve_paths(folder));
+        self.backup.iter_mut().for_each(|backup| backup.resolve_paths(folder));
         self.admin.token_file = self.admin.token_file.take().map(|file| folder.join(file));
         for file in self.filter.iter_mut().filter_map(|filter| filter.password_file.as_mut()) {
             *file = folder.join(&file);

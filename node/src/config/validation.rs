@@ -5,7 +5,7 @@ use std::path::Path;
 use securanet_raft::CACHE_BYTES_MIN;
 
 use super::{
-    Config, ConfigError, Listener, ListenerProtocol, Tls,
+    Config, ConfigError, Listener, ListenerProtocol, Tls, backup,
     check::{self, InvalidValue},
     inspection, roles,
 };
@@ -18,7 +18,8 @@ impl Config {
         let wrong = |key: &str, problem: String, remedy: &str| {
             Err(ConfigError::Value { path: path.to_owned(), key: key.to_owned(), problem, remedy: remedy.to_owned() })
         };
-        if let Some(InvalidValue { key, problem, remedy }) = roles::check(self).or_else(|| inspection::check(self)) {
+        let invalid = roles::check(self).or_else(|| inspection::check(self)).or_else(|| backup::check(self));
+        if let Some(InvalidValue { key, problem, remedy }) = invalid {
             return wrong(&key, problem, &remedy);
         }
         let store = &self.store;

@@ -27,6 +27,7 @@ pub mod random;
 pub mod real_ports;
 pub mod release;
 pub mod restart;
+pub mod s3;
 pub mod sent_messages;
 pub mod server;
 pub mod skip;

@@ -29,7 +29,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("securanet-ldap", &["securanet-gateway"]),
     ("securanet-web", &["securanet-gateway"]),
     ("securanet-dav", &["securanet-gateway", "securanet-web"]),
-    ("securanet-tests", &["securanet-model", "securanet-kv", "securanet-engine", "securanet-blob", "securanet-raft"]),
+    (
+        "securanet-tests",
+        &[
+            "securanet-backup",
+            "securanet-model",
+            "securanet-kv",
+            "securanet-engine",
+            "securanet-blob",
+            "securanet-raft",
+        ],
+    ),
     (
         TEST_STORE,
         &[

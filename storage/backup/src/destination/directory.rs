@@ -135,7 +135,8 @@ impl Destination for Directory {
             if file.metadata()?.len() < range.end {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            let mut content = vec![0; usize::try_from(range.end.saturating_sub(range.start)).map_err(io::Error::other)?];
+            let mut content =
+                vec![0; usize::try_from(range.end.saturating_sub(range.start)).map_err(io::Error::other)?];
             file.read_exact_at(&mut content, range.start)?;
             Ok(content.into())
         };

@@ -105,7 +105,8 @@ impl Bucket {
 
     fn delete_version(&self, name: &str, entry: Entry) -> Result<(), BackupError> {
         let query = version_query(entry.version);
-        let response = self.client.send(&Request { method: Method::DELETE, key: entry.key, query, ..Request::default() })?;
+        let response =
+            self.client.send(&Request { method: Method::DELETE, key: entry.key, query, ..Request::default() })?;
         let is_refused = matches!(response.fault.code.as_str(), "AccessDenied" | "ObjectLocked" | "MethodNotAllowed");
         if response.status.is_success() || is_missing(&response) {
             Ok(())
@@ -134,7 +135,8 @@ impl Destination for Bucket {
         if !only_if_new && self.find(name)?.is_some() {
             return Ok(());
         }
-        let request = Request { method: Method::PUT, key: self.key(name), only_if_new, body: content, ..Request::default() };
+        let request =
+            Request { method: Method::PUT, key: self.key(name), only_if_new, body: content, ..Request::default() };
         let response = self.client.send(&request)?;
         if only_if_new && response.is_not_implemented() {
             self.lacks_conditional_puts.store(true, Ordering::Relaxed);
@@ -170,7 +172,8 @@ impl Destination for Bucket {
         let query = version_query(object.version.clone());
         let request = Request { key: self.key(name), query, range: Some(range.clone()), ..Request::default() };
         let response = self.client.send(&request)?;
-        let is_range = response.status == StatusCode::PARTIAL_CONTENT || (response.status.is_success() && range.start == 0);
+        let is_range =
+            response.status == StatusCode::PARTIAL_CONTENT || (response.status.is_success() && range.start == 0);
         match (response.body.len() as u64).cmp(&(range.end - range.start)) {
             std::cmp::Ordering::Equal if is_range => Ok(response.body),
             std::cmp::Ordering::Less if is_range => Err(BackupError::damaged(name, "truncated")),
@@ -198,11 +201,16 @@ impl Destination for Bucket {
     }
 
     fn protection(&self) -> Result<Protection, BackupError> {
-        let response = self.client.send(&Request { query: vec![("object-lock", String::new())], ..Request::default() })?;
+        let response =
+            self.client.send(&Request { query: vec![("object-lock", String::new())], ..Request::default() })?;
         match response.fault.code.as_str() {
-            _ if response.status.is_success() => Ok(xml::protection(&response.body).unwrap_or_else(Protection::Unknown)),
+            _ if response.status.is_success() => {
+                Ok(xml::protection(&response.body).unwrap_or_else(Protection::Unknown))
+            }
             "ObjectLockConfigurationNotFoundError" | "NoSuchObjectLockConfiguration" => Ok(Protection::Unlocked),
-            "AccessDenied" => Ok(Protection::Unknown("the credentials lack s3:GetBucketObjectLockConfiguration".into())),
+            "AccessDenied" => {
+                Ok(Protection::Unknown("the credentials lack s3:GetBucketObjectLockConfiguration".into()))
+            }
             code if response.is_not_implemented() || matches!(code, "MethodNotAllowed" | "InvalidRequest") => {
                 Ok(Protection::Unknown(response.cause()))
             }

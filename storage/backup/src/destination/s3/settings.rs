@@ -54,7 +54,8 @@ impl Credentials {
         let lines: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])).collect();
         let lines = profile(&lines)?;
         let value = |names: &[&str]| {
-            let mut values = lines.iter().filter_map(|line| assignment(line)).filter(|(name, _)| names.contains(&&**name));
+            let mut values =
+                lines.iter().filter_map(|line| assignment(line)).filter(|(name, _)| names.contains(&&**name));
             match (values.next(), values.next()) {
                 (Some(_), Some(_)) => Err(wrong(format!("aws_{} is given twice", names[0]))),
                 (first, _) => Ok(first.map(|(_, value)| value).filter(|value| !value.is_empty())),
@@ -92,7 +93,9 @@ fn profile<'l>(lines: &'l [&'l str]) -> Result<&'l [&'l str], BackupError> {
     let heading = match headings[..] {
         [] => return Ok(lines),
         [only] => only,
-        _ => headings.iter().copied().find(is_default).ok_or_else(|| wrong("several profiles, and none is [default]"))?,
+        _ => {
+            headings.iter().copied().find(is_default).ok_or_else(|| wrong("several profiles, and none is [default]"))?
+        }
     };
     Ok(lines[heading + 1..].split(is_heading).next().unwrap_or_default())
 }
@@ -196,7 +199,8 @@ mod tests {
 
     #[test]
     fn wrong_credentials_are_refused_and_not_quoted() {
-        for text in ["", "hidden", "hidden:", "aws_access_key_id=hidden", "[a]\nhidden:1\n[b]\nhidden:2", "hidden é:x"] {
+        for text in ["", "hidden", "hidden:", "aws_access_key_id=hidden", "[a]\nhidden:1\n[b]\nhidden:2", "hidden é:x"]
+        {
             assert!(!Credentials::parse(text).unwrap_err().to_string().contains("hidden"), "{text}");
         }
     }
@@ -211,7 +215,8 @@ mod tests {
         assert_eq!(url("a.b", None).unwrap(), "https://s3.us-east-1.amazonaws.com/a.b");
         assert_eq!(url("mail", Some(" S3.example.org:443/ ")).unwrap(), "https://s3.example.org/mail");
         assert_eq!(url("mail", Some("HTTP://[::1]:9000")).unwrap(), "http://[::1]:9000/mail");
-        for endpoint in ["http://192.0.2.1", "http://localhost.example.org", "https://a:b@c.test", "ftp://a", "a:99999"] {
+        for endpoint in ["http://192.0.2.1", "http://localhost.example.org", "https://a:b@c.test", "ftp://a", "a:99999"]
+        {
             assert_eq!(url("mail", Some(endpoint)), None, "{endpoint}");
         }
     }

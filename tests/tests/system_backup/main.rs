@@ -1,0 +1,4 @@
+//! Backups and restores, with a real S3 server.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod destinations;

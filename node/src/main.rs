@@ -7,6 +7,7 @@ mod config;
 #[cfg(test)]
 mod layout_tests;
 pub mod manual;
+mod moment;
 mod replace;
 mod run;
 mod sendmail;

@@ -3,6 +3,7 @@
 use super::{
     Command, Target,
     accounts::{account, alias, contact, forward, list, mailbox, password, send_as, source},
+    backup,
     cluster::{digest, enrolment, group, join, node, preflight, scrub, status},
     domains::{dkim, dmarc_report, domain, tls_report},
     machine::{demo, init, package, run},
@@ -51,6 +52,7 @@ pub(crate) async fn dispatch(command: Command) -> anyhow::Result<()> {
             queue::trace(&api(&target)?, &message_id, to.as_deref(), json).await
         }
         Command::Status { all, json, target } => status::status(&api(&target)?, all, json).await,
+        Command::Backup { action, target } => Box::pin(backup::backup(&target.config, action)).await,
         Command::Scrub(target) => scrub::scrub(&api(&target)?).await,
         Command::Digest { json, target } => digest::digest(&target.config, json),
         Command::Import(import) => transfer::import(import).await,

@@ -3,6 +3,7 @@
 //! A renamed command or flag keeps its old name as a hidden alias.
 
 mod accounts;
+mod backup;
 mod cluster;
 pub(crate) mod dispatch;
 mod domains;
@@ -21,6 +22,7 @@ use self::{
         account::Account, alias::Alias, contact::Contact, forward::Forward, list::List, mailbox::Mailbox,
         password::Password, send_as::SendAs, source::Source,
     },
+    backup::Backup,
     cluster::{enrolment::Enrolment, group::Group, join::Join, node::Node},
     domains::{dkim::Dkim, domain::Domain, tls_report::TlsReport},
     machine::{
@@ -304,6 +306,15 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
         /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Set up, inspect and restore backups.
+    Backup {
+        /// Action on backups.
+        #[command(subcommand)]
+        action: Backup,
+        /// The file with `[backup]`, and the node that gets a request.
         #[command(flatten)]
         target: Target,
     },

@@ -31,6 +31,9 @@ page!(kubernetes, "kubernetes.md");
 page!(enrolment, "enrolment.md");
 page!(upgrading, "upgrading.md");
 page!(backup, "backup.md");
+page!(backup_storage, "backup_storage.md");
+page!(restore_account, "restore_account.md");
+page!(directory_copy, "directory_copy.md");
 page!(migration, "migration.md");
 page!(monitoring, "monitoring.md");
 page!(troubleshooting, "troubleshooting.md");
@@ -50,6 +53,7 @@ page!(glossary, "glossary.md");
 // For developers.
 page!(architecture, "architecture.md");
 page!(data_format, "data_format.md");
+page!(backup_format, "backup_format.md");
 page!(development, "development.md");
 page!(tests, "tests.md");
 page!(failures, "failures.md");

@@ -1,6 +1,7 @@
 //! Clusters of real processes on loopback, and their failures: kills, stalled disks, wrong clocks and lost sites.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod backup;
 mod clocks;
 mod cluster_members;
 mod durable;

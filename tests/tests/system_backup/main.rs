@@ -2,3 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod destinations;
+mod faults;
+mod locks;
+mod points_in_time;

@@ -1,0 +1,1 @@
+//! `securanet backup restore-cluster`.

@@ -35,7 +35,7 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts an empty server, and waits until it stores objects.
+    /// Starts an empty server, and waits until it stores objects: about 20 seconds.
     pub fn start() -> anyhow::Result<Self> {
         must(Command::new(SCRIPT), "")?;
         let mut s3 = Self { folder: tempfile::tempdir()?, ports: free_ports()?, process: None };
@@ -130,7 +130,8 @@ impl S3 {
         // After a restart the bucket exists.
         self.create_bucket(PROBE, None).ok();
         let key = jiff::Timestamp::now().as_nanosecond().to_string();
-        self.put(PROBE, &key, b"ready").and_then(|()| self.get(PROBE, &key)).is_ok()
+        // A new server stores one object at once; the second waits until it has warmed up.
+        (0..2).all(|_| self.put(PROBE, &key, b"ready").is_ok()) && self.get(PROBE, &key).is_ok()
     }
 
     /// Old versions of curl sign a query as it is written: its parameters must be sorted and encoded, each with `=`.

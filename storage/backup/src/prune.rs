@@ -91,7 +91,7 @@ fn objects(repository: &Repository, name: &ChainName) -> Result<Vec<Object>, Bac
 /// [`BackupError::Protected`], and the other errors of the destination.
 pub fn delete(repository: &Repository, name: &ChainName, deleted: &(dyn Fn(u64) + Sync)) -> Result<(), BackupError> {
     let mut objects = objects(repository, name)?;
-    objects.sort_by(|a, b| (a.stored, name.number_of(&a.name)).cmp(&(b.stored, name.number_of(&b.name))));
+    objects.sort_by_key(|object| (object.stored, name.number_of(&object.name)));
     let delete = |object: &Object| repository.destination.delete(&object.name).inspect(|()| deleted(object.size_bytes));
     objects.pop().as_ref().map(delete).transpose()?;
     objects.sort_by_key(|object| std::cmp::Reverse(name.number_of(&object.name)));

@@ -20,6 +20,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("securanet_inspection", "gateway/inspection"),
     ("securanet_gateway", "gateway/core"),
     ("securanet_text", "storage/text"),
+    ("securanet_backup", "storage/backup"),
     ("securanet_blob", "storage/blob"),
     ("securanet_engine", "storage/engine"),
     ("securanet_raft", "raft"),

@@ -99,4 +99,5 @@ pub mod adr {
         "adr/0035-gateways-share-counters-through-the-directory.md"
     );
     page!(adr_0036_the_directory_lists_its_changes, "adr/0036-the-directory-lists-its-changes.md");
+    page!(adr_0037_backups_are_chains_of_snapshots_and_logs, "adr/0037-backups-are-chains-of-snapshots-and-logs.md");
 }

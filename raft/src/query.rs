@@ -13,6 +13,7 @@ use securanet_model::{
     Answer, Query, StoreError,
     account::{AccountQuery, PageQuery},
     contacts::BookQuery,
+    deleted::DeletedQuery,
     delivery::QueueQuery,
     directory::DirectoryQuery,
     outbound::OutboundQuery,
@@ -115,6 +116,9 @@ fn reads_much(query: &Query) -> bool {
             !matches!(query, OutboundQuery::Content(_) | OutboundQuery::Envelope(_) | OutboundQuery::Depth)
         }
         Query::Contacts(_, query) => matches!(query, BookQuery::Changes(..)),
+        Query::Deleted(query) => {
+            !matches!(query, DeletedQuery::Retained | DeletedQuery::Retired(_) | DeletedQuery::RemovedAccount(_))
+        }
         Query::Totals => false,
     }
 }

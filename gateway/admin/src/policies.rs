@@ -74,6 +74,7 @@ fn kind_text(kind: Kind) -> String {
         Kind::Networks => "networks such as 192.0.2.0/24,2001:db8::7, or empty".to_owned(),
         Kind::Domains => "domains such as example.org,example.net, or empty".to_owned(),
         Kind::Extensions => "extensions such as exe,js, or empty".to_owned(),
+        Kind::Size => "a size such as 20G, or empty".to_owned(),
         Kind::Host => "a host name, or empty".to_owned(),
         Kind::Durations { count_min: 1, count_max: 1, .. } => "a time such as 4h".to_owned(),
         Kind::Durations { count_max: 1, .. } => "a time such as 4h, or empty".to_owned(),

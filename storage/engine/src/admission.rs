@@ -9,6 +9,7 @@ use securanet_model::{
     AccountId, GroupId, Reply,
     account::{AccountRefusal, AccountReply},
     content::NewMessage,
+    deleted::STEP_ROWS,
     level::Level,
     limits::{MESSAGE_INSTANCES_MAX, MESSAGES_PER_REQUEST_MAX, REQUEST_ROWS_MAX},
     properties::CostKind,
@@ -69,6 +70,7 @@ pub fn admit(view: &dyn Read, space: Space, request: &Execute) -> Result<Admissi
                 own = own.saturating_add(cost.rows);
             }
             CostKind::Delivery(deliver) => others += deliver.to.len() as u64 * delivery_rows(&deliver.message),
+            CostKind::Step => own = own.saturating_add(STEP_ROWS),
             // The directory group refuses the command of an account without reading a row.
             CostKind::Bounded | CostKind::Account(..) => others += OTHER_ROWS,
         }

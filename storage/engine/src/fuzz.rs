@@ -2,7 +2,8 @@
 
 use securanet_kv::{Direction, Durability, KeyValue, Read, memory::MemoryStore};
 use securanet_model::{
-    Address, GroupId, Query, UnixMillis,
+    AccountId, Address, GroupId, Query, UnixMillis,
+    deleted::{DeletedQuery, Selection, Terms},
     delivery::QueueQuery,
     directory::{DirectoryQuery, Page},
     outbound::{Filter, OutboundQuery},
@@ -59,10 +60,25 @@ pub fn fuzz_state(space: Space, rows: Vec<(Vec<u8>, Vec<u8>)>, proposal: &Propos
         Query::Queue(QueueQuery::Held { after: None, rows_max: 10 }),
     ]);
     queries.extend(outbound_queries().map(Query::Outbound));
+    queries.extend(deleted_queries().map(Query::Deleted));
     for query in queries {
         drop(answer(&store, space, &query));
     }
     drop(apply(&store, space, proposal));
+}
+
+/// The queries about deleted mail that decode rows, for the first account of a group.
+fn deleted_queries() -> [DeletedQuery; 6] {
+    let account = AccountId::new(1);
+    let terms = Terms { keep_millis: 1, bytes_max: Some(0), quota_bytes: None };
+    [
+        DeletedQuery::Accounts(None),
+        DeletedQuery::Retired(account),
+        DeletedQuery::Messages { account, selection: Selection::default(), after: None, with_headings: true },
+        DeletedQuery::Due { account, terms, now: UnixMillis::new(0) },
+        DeletedQuery::Terms(vec![account]),
+        DeletedQuery::RemovedAccounts(None),
+    ]
 }
 
 /// Every query of the outbound queue, for the first items of a group.

@@ -185,6 +185,20 @@ pub enum Table {
     /// `account u64 | email u64`: size and recipe of content that is not mail, such as the photo of a card.
     AttachedContent = 0x57,
 
+    // ---- Deleted mail: deleted.rs, account/deleted/, directory/removed/.
+    /// No field, in any group: the totals of deleted mail and removed accounts; no row while deletions are final.
+    Retained = 0x58,
+    /// `account u64 | email u64`: when a message was deleted, and its last instance.
+    DeletedEmail = 0x59,
+    /// `account u64 | deleted u64 | email u64`: empty; the deleted messages by their time.
+    DeletedByTime = 0x5a,
+    /// `account u64`: the totals of an account's deleted mail; no row when it has none.
+    DeletedTotals = 0x5b,
+    /// `account u64`: counters, quota and usage of a removed account, and the progress of its purge.
+    RetiredAccount = 0x5c,
+    /// `account u64`, in the directory group: a removed account, and what its recovery restores.
+    RemovedAccount = 0x5d,
+
     // ---- Outbound queue: queue/outbound/; the records are in its rows.rs.
     /// No field: the next numbers, the depths, and the earliest time of each line of the timeline.
     OutboundCounters = 0x70,

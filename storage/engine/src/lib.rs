@@ -14,6 +14,7 @@ mod account;
 mod admission;
 mod contacts;
 mod counter_jump;
+mod deleted;
 mod directory;
 mod fanin;
 #[cfg(test)]
@@ -146,6 +147,7 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
             Reply::Contacts(contacts::apply(tx, *owner, book, command)?)
         }
         Command::Screening(command) if !in_directory => Reply::Screening(screening::apply(tx, clock, command)?),
+        Command::Deleted(command) => deleted::apply(tx, clock, command)?,
         Command::Directory(_)
         | Command::Screening(_)
         | Command::Contacts(..)
@@ -188,7 +190,7 @@ pub fn level(view: &dyn Read, space: Space) -> Result<Level, EngineError> {
     level::level(&ReadView::new(view, space))
 }
 
-/// The accounts of a shard from `first` on, ascending, at most `rows_max`.
+/// The accounts of a shard from `first` on, ascending, at most `rows_max`. Removed ones that it retains are included.
 ///
 /// # Errors
 /// [`EngineError`].
@@ -236,6 +238,7 @@ pub fn answer(view: &dyn Read, space: Space, query: &Query) -> Result<Answer, En
             Answer::Contacts(contacts::answer(view, *owner, query)?)
         }
         Query::Screening(query) if !in_directory => Answer::Screening(screening::answer(view, query)?),
+        Query::Deleted(query) => deleted::answer(view, query)?,
         Query::Screening(_)
         | Query::Directory(_)
         | Query::Account(..)

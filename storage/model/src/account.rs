@@ -141,6 +141,7 @@ pub struct AppendMessage {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AccountCommand {
     /// Creates the account's INBOX and special-use mailboxes. If the account exists, only its quota changes.
+    /// A removed account that the shard has retained gets its mailboxes back.
     Provision {
         /// Its tenant.
         tenant: TenantId,
@@ -149,7 +150,7 @@ pub enum AccountCommand {
         /// The account's quota.
         quota: Quota,
     },
-    /// Removes the account's mailboxes and messages.
+    /// Removes the account's mailboxes and messages. A group that retains deleted mail ([`crate::deleted`]) hides them.
     Remove,
     /// Sets the account's quota.
     SetQuota(Quota),

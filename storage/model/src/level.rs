@@ -68,6 +68,10 @@ impl Level {
     pub const LIST_MEMBERS: Self = Self::SEVENTH;
     /// The counter of addresses that hide those of clients.
     pub const HIDDEN_CLIENTS: Self = Self::SEVENTH;
+    /// [`crate::deleted`] and its policies.
+    pub const DELETED_MAIL: Self = Self::SEVENTH;
+    /// The policy [`crate::policy::CLUSTER_PAUSED`].
+    pub const PAUSE: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

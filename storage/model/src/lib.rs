@@ -12,6 +12,7 @@ pub mod address;
 pub mod changes;
 pub mod contacts;
 pub mod content;
+pub mod deleted;
 pub mod delivery;
 pub mod directory;
 pub mod dkim;

@@ -9,7 +9,7 @@ pub mod protection;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::catalogue::{CATALOGUE, REPLACE_AFTER, level};
+pub use self::catalogue::{CATALOGUE, CLUSTER_PAUSED, REPLACE_AFTER, level};
 use crate::{AccountId, DomainId, DomainName, sending::Network};
 
 /// Type of a policy's value.
@@ -43,6 +43,8 @@ pub enum Kind {
     Domains,
     /// File name extensions separated by commas, or none. See [`extensions_of`].
     Extensions,
+    /// A size such as `20G`, or none. See [`bytes_of`].
+    Size,
 }
 
 /// Entries of a list of domains or extensions.
@@ -74,6 +76,26 @@ pub fn networks_of(list: &str) -> Option<Vec<Network>> {
     let networks =
         list.split([',', ';', ' ']).filter(|network| !network.is_empty()).map(|network| network.parse().ok());
     networks.collect::<Option<Vec<_>>>().filter(|networks| networks.len() <= 100)
+}
+
+/// Parses a size such as `500M` or `20 GiB` to bytes; `K`, `M`, `G` and `T` are powers of 1024. An empty text is
+/// `Some(None)`; `None` if the size is invalid.
+#[must_use]
+pub fn bytes_of(text: &str) -> Option<Option<u64>> {
+    let text = text.trim().to_ascii_lowercase();
+    if text.is_empty() {
+        return Some(None);
+    }
+    let (digits, unit) = text.split_at(text.find(|one: char| !one.is_ascii_digit()).unwrap_or(text.len()));
+    let shift = match unit.trim_start() {
+        "" | "b" => 0,
+        "k" | "kb" | "kib" => 10,
+        "m" | "mb" | "mib" => 20,
+        "g" | "gb" | "gib" => 30,
+        "t" | "tb" | "tib" => 40,
+        _ => return None,
+    };
+    digits.parse::<u64>().ok()?.checked_mul(1 << shift).map(Some)
 }
 
 /// Parses a list of times such as `15m,2h,1d,3d` to seconds: whole numbers with a unit `s`, `m`, `h` or `d`, separated
@@ -196,6 +218,7 @@ impl Policy {
             Kind::Networks => (networks_of(value).is_some(), "up to 100 networks such as 192.0.2.0/24".to_owned()),
             Kind::Host => (value.is_empty() || DomainName::parse(value).is_ok(), "a host name, or empty".to_owned()),
             Kind::Domains => (domains_of(value).is_some(), format!("up to {NAMES_MAX} domains such as example.org")),
+            Kind::Size => (bytes_of(value).is_some(), "a size such as 500M or 20G, or empty".to_owned()),
             Kind::Extensions => {
                 (extensions_of(value).is_some(), format!("up to {NAMES_MAX} extensions such as exe,js"))
             }
@@ -260,11 +283,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn size_is_parsed_to_bytes() {
+        for (text, bytes) in [("", None), ("0", Some(0)), (" 20 GiB", Some(20 << 30)), ("500m", Some(500 << 20))] {
+            assert_eq!(bytes_of(text), Some(bytes), "{text:?}");
+        }
+        for text in ["G", "-1", "1.5G", "1X", "99999999999T"] {
+            assert_eq!(bytes_of(text), None, "{text:?}");
+        }
+    }
+
     /// Replicas of earlier releases decide by these levels, so they never change.
     #[test]
     fn levels_of_released_policies_are_frozen() {
         let count = |number| CATALOGUE.iter().filter(|policy| level(policy.key).get() == number).count();
-        assert_eq!([1, 5, 6, 7].map(count), [15, 10, 32, 3]);
+        assert_eq!([1, 5, 6, 7].map(count), [15, 10, 32, 6]);
         let keys = ["queue.retry_after", "contacts.collect", "filter.malware", "filter.phishing", "no.such"];
         assert_eq!(keys.map(|key| level(key).get()), [1, 5, 6, 7, 1]);
     }

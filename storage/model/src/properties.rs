@@ -78,6 +78,8 @@ pub enum CostKind<'c> {
     Delivery(&'c Deliver),
     /// On the messages and mailboxes that the account has.
     Account(AccountId, &'c AccountCommand),
+    /// It is one step of a larger change, and ends after about [`crate::deleted::STEP_ROWS`].
+    Step,
 }
 
 /// The local recipients in a command. The store seals their header fields before it proposes the command.

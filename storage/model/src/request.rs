@@ -7,6 +7,7 @@ use crate::{
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
     contacts::{BookAnswer, BookCommand, BookQuery, BookReply, Owner},
     content::NewMessage,
+    deleted::{DeletedAnswer, DeletedCommand, DeletedQuery, DeletedReply},
     delivery::{Deliver, DeliverReply, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
     directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     level::Level,
@@ -42,6 +43,8 @@ pub enum Command {
     /// Like [`Command::Recover`], but counters jump by the clock, so that two recoveries of the same copy assign different
     /// numbers. The time is that of the copy's last log entry.
     RecoverByClock(UnixMillis, Recover),
+    /// To deleted mail or a removed account.
+    Deleted(DeletedCommand),
 }
 
 impl Command {
@@ -65,6 +68,7 @@ impl Command {
             Self::RaiseLevel(_) => Properties::new(Level::FIRST, Messages::None),
             Self::Contacts(_, _, command) => command.properties(),
             Self::Screening(command) => command.properties(),
+            Self::Deleted(command) => command.properties(),
             Self::RecoverByClock(..) => Properties::new(Level::RECOVERY_BY_CLOCK, Messages::None),
         }
     }
@@ -92,6 +96,7 @@ impl Command {
             | Self::Account(..)
             | Self::Recover(_)
             | Self::RecoverByClock(..)
+            | Self::Deleted(_)
             | Self::RaiseLevel(_)
             | Self::Contacts(..) => LocalRecipients::None,
         }
@@ -161,6 +166,8 @@ pub enum Reply {
     Contacts(BookReply),
     /// To `Screening`.
     Screening(ScreeningReply),
+    /// To `Deleted`.
+    Deleted(DeletedReply),
 }
 
 impl Reply {
@@ -175,6 +182,7 @@ impl Reply {
             Self::Outbound(reply) => reply.is_refusal(),
             Self::Contacts(reply) => reply.is_refusal(),
             Self::Screening(reply) => reply.is_refusal(),
+            Self::Deleted(reply) => reply.is_refusal(),
             Self::Unknown | Self::WrongGroup => true,
             Self::Recovered { .. } | Self::Level(_) => false,
         }
@@ -232,6 +240,8 @@ pub enum Query {
     Contacts(Owner, BookQuery),
     /// About the quarantine, the records or the training jobs.
     Screening(ScreeningQuery),
+    /// About deleted mail or removed accounts.
+    Deleted(DeletedQuery),
 }
 
 /// Totals of a group.
@@ -283,6 +293,8 @@ pub enum Answer {
     Contacts(BookAnswer),
     /// To `Screening`.
     Screening(ScreeningAnswer),
+    /// To `Deleted`.
+    Deleted(DeletedAnswer),
 }
 
 /// The state that a session has seen. A replica that has applied less does not answer the session's queries.

@@ -1,7 +1,8 @@
 //! Permissions: the commands and queries that a store accepts from gateways and from other stores.
 //!
 //! Gateways are exposed to clients, so their keys are the easiest to steal. The key of a gateway does not permit to admit nodes,
-//! to change other nodes, to read the CA's key or to act as a store. It permits everything else that the admin API of a gateway
+//! to change other nodes, to read the CA's key, to purge deleted mail or to act as a store.
+//! It permits everything else that the admin API of a gateway
 //! offers; the manual lists it (operations, "A stolen key").
 
 use std::sync::Arc;
@@ -10,9 +11,11 @@ use securanet_gateway::{
     link::{NodeName, PeerInfo},
     model::{
         Command, Query, Reply,
+        deleted::{self, DeletedCommand},
         delivery::{QueueCommand, QueueQuery},
         directory::{DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         lifecycle::LifecycleCommand,
+        policy::CLUSTER_PAUSED,
     },
 };
 use tonic::{Request, Status};
@@ -33,8 +36,10 @@ enum Senders<'c> {
 }
 
 /// The permissions of commands.
-const fn senders_of_command(command: &Command) -> Senders<'_> {
+fn senders_of_command(command: &Command) -> Senders<'_> {
     match command {
+        // Whatever a gateway deletes must stay recoverable.
+        Command::Directory(DirectoryCommand::SetPolicy { key, .. }) if is_about_purging(key) => Senders::Stores,
         Command::Directory(command) => senders_of_directory_command(command),
         // Mail and its queues: the normal service of gateways.
         Command::Account(..)
@@ -47,9 +52,23 @@ const fn senders_of_command(command: &Command) -> Senders<'_> {
             // Sent by the store that leads the queue's group, after delivery to other groups.
             QueueCommand::Settle { .. } => Senders::Stores,
         },
+        Command::Deleted(command) => match command {
+            DeletedCommand::Recover { .. }
+            | DeletedCommand::RecoverAccount { .. }
+            | DeletedCommand::FinishRecovery(_) => Senders::Nodes,
+            DeletedCommand::Start
+            | DeletedCommand::Purge { .. }
+            | DeletedCommand::ClaimAccount { .. }
+            | DeletedCommand::PurgeAccount(_)
+            | DeletedCommand::ForgetAccount(_) => Senders::Stores,
+        },
         Command::RaiseLevel(_) => Senders::Stores,
         Command::Recover(_) | Command::RecoverByClock(..) => Senders::NoNode,
     }
+}
+
+fn is_about_purging(policy: &str) -> bool {
+    [deleted::KEEP, deleted::BYTES_MAX, CLUSTER_PAUSED].contains(&policy)
 }
 
 const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_> {
@@ -107,6 +126,7 @@ const fn senders_of_query(query: &Query) -> Senders<'_> {
         Query::Directory(query) => senders_of_directory_query(query),
         Query::Account(..)
         | Query::Screening(_)
+        | Query::Deleted(_)
         | Query::Contacts(..)
         | Query::Outbound(_)
         | Query::DomainUsage
@@ -183,11 +203,14 @@ impl Sender {
     /// The replies if the request has a command that this node may not send; then none of its commands is executed. All releases
     /// show this kind of refusal to the operator.
     pub(crate) fn refuse(&self, commands: &[Command]) -> Option<Vec<Reply>> {
-        if commands.iter().all(|command| self.is_one_of(senders_of_command(command))) {
-            return None;
-        }
+        let refused = commands.iter().find(|command| !self.is_one_of(senders_of_command(command)))?;
         tracing::warn!(node = %self.node, "command refused: not permitted for a gateway");
-        let why = "a gateway may not change the cluster or other nodes: run this command on a store".to_owned();
+        let what = match refused {
+            Command::Deleted(_) => "purge deleted mail",
+            Command::Directory(DirectoryCommand::SetPolicy { .. }) => "set this policy",
+            _ => "change the cluster or other nodes",
+        };
+        let why = format!("a gateway may not {what}: run this command on a store");
         let refusal = DirectoryRefusal::Node { name: self.node.clone(), why };
         Some(vec![Reply::Directory(DirectoryReply::Refused(refusal)); commands.len()])
     }
@@ -288,6 +311,34 @@ mod tests {
         assert!(sender("a", true).refuse(&recover).is_some(), "only a recovery writes it to the log");
         let by_clock = [Command::RecoverByClock(securanet_gateway::clock::now(), Recover::Queues { shards: 1 })];
         assert!(sender("a", true).refuse(&by_clock).is_some());
+    }
+
+    #[test]
+    fn gateway_can_recover_deleted_mail_but_not_destroy_it() {
+        let id = account().id;
+        let set = |key: &str| {
+            let scope = securanet_gateway::model::policy::Scope::Cluster;
+            Command::Directory(DirectoryCommand::SetPolicy { key: key.to_owned(), scope, value: None })
+        };
+        let purges = [
+            DeletedCommand::Purge { account: id, emails: Vec::new() },
+            DeletedCommand::ClaimAccount { account: id, removed: UnixMillis::new(1) },
+            DeletedCommand::PurgeAccount(id),
+            DeletedCommand::ForgetAccount(id),
+        ];
+        let policies = [deleted::KEEP, deleted::BYTES_MAX, CLUSTER_PAUSED].map(set);
+        for command in purges.map(Command::Deleted).into_iter().chain(policies) {
+            let command = [command];
+            assert!(sender("g", false).refuse(&command).is_some(), "{command:?}");
+            assert!(sender("a", true).refuse(&command).is_none(), "{command:?}");
+        }
+        let allowed = [
+            Command::Deleted(DeletedCommand::Recover { account: account(), emails: Vec::new(), into: None }),
+            Command::Deleted(DeletedCommand::RecoverAccount { account: id, address: None }),
+            Command::Deleted(DeletedCommand::FinishRecovery(id)),
+            set("queue.retry_after"),
+        ];
+        assert_eq!(sender("g", false).refuse(&allowed), None);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 
 use securanet_kv::{Direction, KeyRange};
 use securanet_model::{
-    AccountId, EmailId, MailboxId, MailboxName, Uid,
+    AccountId, EmailId, Flags, MailboxId, MailboxName, Uid,
     account::{AccountCommand, AppendMessage, UidSet},
     content::NewMessage,
     limits::REQUEST_ROWS_MAX,
@@ -25,7 +25,7 @@ use super::{
     records::{EmailHead, Instance, MailboxCounters},
     tables::AccountKeys,
 };
-use crate::{EngineError, keys::Table, tx::ReadView};
+use crate::{EngineError, deleted, keys::Table, tx::ReadView};
 
 /// Each further `ROW_BYTES` of a value count as another row.
 const ROW_BYTES: u64 = 256;
@@ -35,6 +35,9 @@ const COMMAND_ROWS: u64 = 8;
 const MESSAGE_ROWS: u64 = 12;
 /// An instance with its two indexes, and the change log or tombstone rows that are trimmed for it.
 const INSTANCE_ROWS: u64 = 4;
+/// A deleted email besides its keywords: its row, with the longest name of a mailbox, and its index by time.
+const DELETED_ROWS: u64 = 2 + MailboxName::BYTES_MAX as u64 / ROW_BYTES;
+
 /// Rows of a renamed mailbox.
 const RENAMED_ROWS: u64 = 6;
 /// Size of a blob id (tenant and hash) in the blob list of a message.
@@ -64,12 +67,13 @@ pub(crate) fn cost(view: &ReadView<'_>, account: AccountId, command: &AccountCom
         AccountCommand::Copy { mailbox, uids, .. } => counted.copy(*mailbox, uids)?,
         AccountCommand::Move { mailbox, uids, .. } => counted.instances(*mailbox, uids, 2 * INSTANCE_ROWS)?,
         AccountCommand::StoreFlags { mailbox, uids, flags, .. } => {
-            let bytes: usize = flags.keywords().iter().map(|keyword| keyword.as_str().len()).sum();
-            counted.instances(*mailbox, uids, INSTANCE_ROWS + bytes as u64 / ROW_BYTES)?;
+            counted.instances(*mailbox, uids, INSTANCE_ROWS + keyword_rows(flags))?;
         }
         AccountCommand::Expunge { mailbox, uids, deleted_only } => counted.expunge(*mailbox, uids, *deleted_only)?,
         AccountCommand::DeleteMailbox { name } => counted.delete(name)?,
         AccountCommand::RenameMailbox { from, to } => counted.rename(from, to)?,
+        // Only the account's row moves.
+        AccountCommand::Remove if deleted::is_started(view)? => {}
         AccountCommand::Remove => counted.remove()?,
         // Only the UID ranges are written.
         AccountCommand::BeginCopy { uids, .. } => counted.rows += uids.ranges().len() as u64 * 8 / ROW_BYTES,
@@ -91,6 +95,10 @@ pub(crate) fn cost(view: &ReadView<'_>, account: AccountId, command: &AccountCom
 pub(crate) fn new_message_rows(message: &NewMessage) -> u64 {
     let bytes = message.recipe.bytes.len() + message.summary.bytes.len();
     MESSAGE_ROWS + (message.blobs.len() + message.thread_keys.len()) as u64 + bytes as u64 / ROW_BYTES
+}
+
+fn keyword_rows(flags: &Flags) -> u64 {
+    flags.keywords().iter().map(|keyword| keyword.as_str().len() as u64).sum::<u64>() / ROW_BYTES
 }
 
 fn appended(append: &AppendMessage) -> u64 {
@@ -146,12 +154,15 @@ impl Counted<'_> {
     fn expunge(&mut self, mailbox: MailboxId, uids: &UidSet, deleted_only: bool) -> Result<(), EngineError> {
         let view = self.view;
         let keys = self.keys;
+        let retains = deleted::is_started(&view)?;
         let mut read = 0_u64;
         instances::visit(&view, keys, mailbox, uids, |_, instance: Instance| {
             read += 1;
             self.rows += u64::from(read.is_multiple_of(READS_PER_ROW));
             if !deleted_only || instance.is_deleted() {
-                self.rows += INSTANCE_ROWS + 1 + self.email(instance.email)?;
+                let email =
+                    if retains { DELETED_ROWS + keyword_rows(&instance.flags) } else { self.email(instance.email)? };
+                self.rows += INSTANCE_ROWS + 1 + email;
             }
             Ok(self.flow())
         })

@@ -1,26 +1,28 @@
 //! Emails: a message is stored once per account and counts once in the quota, whatever the number of its mailboxes.
 //!
-//! An email is created with its first instance and deleted with the last one, together with its content, the references
-//! to its blobs and its thread keys. It never changes in between.
+//! An email is created with its first instance, and never changes. After its last one it is deleted mail ([`deleted`]).
+//! It is destroyed together with its content, the references to its blobs and its thread keys.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use securanet_model::{
-    BlobId, EmailId,
+    BlobId, EmailId, MailboxId, Uid,
     account::{AccountRefusal, Changed},
     content::{NewMessage, Sealed},
 };
 
 use super::{
     change::{Change, Step},
-    instances,
-    records::{EmailContentOut, EmailHead, EmailOut, Used},
+    deleted, instances,
+    records::{EmailContentOut, EmailHead, EmailOut, Instance, Used},
+    tables::AccountKeys,
     threads,
 };
 use crate::{
     EngineError,
     keys::Table,
     reachability::{self, Owner},
+    tx::Tx,
 };
 
 /// A message for one account.
@@ -76,40 +78,50 @@ pub(super) fn create(change: &mut Change<'_, '_>, incoming: Incoming<'_>) -> Res
     Ok(email)
 }
 
-/// Logs the removal of instances, and deletes the emails without any instance left.
+/// Logs the removal of instances from a mailbox, whose row must still exist. The emails without any instance left are
+/// retained as deleted mail, or destroyed if the group does not retain any.
 pub(super) fn after_removal(
     change: &mut Change<'_, '_>,
-    emails: impl IntoIterator<Item = EmailId>,
+    mailbox: MailboxId,
+    gone: &[(Uid, Instance)],
 ) -> Result<(), EngineError> {
-    let distinct: BTreeSet<EmailId> = emails.into_iter().collect();
-    for email in distinct {
+    let distinct: BTreeMap<EmailId, &Instance> = gone.iter().map(|(_, instance)| (instance.email, instance)).collect();
+    let mut last_instances = Vec::with_capacity(distinct.len());
+    for (email, instance) in distinct {
         if instances::of_email(&change.tx.view(), change.keys, email, 1)?.is_empty() {
-            remove(change, email)?;
+            last_instances.push(instance);
         } else {
             change.log(Changed::EmailUpdated(email));
         }
     }
-    Ok(())
-}
-
-fn remove(change: &mut Change<'_, '_>, email: EmailId) -> Result<(), EngineError> {
-    let key = change.keys.email(Table::Email, email);
-    let head: EmailHead = change.tx.get_record(&key)?.ok_or_else(|| missing(change, email))?;
-    change.tx.delete(key);
-    change.tx.delete(change.keys.email(Table::EmailContent, email));
-    if head.blobs > 0 {
-        let key = change.keys.email(Table::EmailBlobs, email);
-        let blobs: Vec<BlobId> = change.tx.get_record(&key)?.ok_or_else(|| missing(change, email))?;
-        let owner = Owner::Email(change.keys.account(), email);
-        blobs.iter().for_each(|blob| reachability::remove(change.tx, blob, owner));
-        change.tx.delete(key);
+    if !last_instances.is_empty() && crate::deleted::is_started(&change.tx.view())? {
+        return deleted::retain(change, mailbox, &last_instances);
     }
-    threads::leave(change, &head.thread_keys)?;
-    change.row.used = change.row.used.minus(Used { bytes: head.size_bytes, messages: 1 });
-    change.log(Changed::EmailDestroyed(email));
+    for instance in last_instances {
+        let head = destroy(change.tx, change.keys, instance.email)?;
+        change.row.used = change.row.used.minus(Used { bytes: head.size_bytes, messages: 1 });
+        change.log(Changed::EmailDestroyed(instance.email));
+    }
     Ok(())
 }
 
-fn missing(change: &Change<'_, '_>, email: EmailId) -> EngineError {
-    EngineError::Inconsistent(format!("account {}: email {email} has instances but lacks a row", change.keys.account()))
+/// Deletes the rows of an email without instances, its references to blobs and its thread keys.
+pub(super) fn destroy(tx: &mut Tx<'_>, keys: AccountKeys, email: EmailId) -> Result<EmailHead, EngineError> {
+    let key = keys.email(Table::Email, email);
+    let head: EmailHead = tx.get_record(&key)?.ok_or_else(|| missing(keys, email))?;
+    tx.delete(key);
+    tx.delete(keys.email(Table::EmailContent, email));
+    if head.blobs > 0 {
+        let key = keys.email(Table::EmailBlobs, email);
+        let blobs: Vec<BlobId> = tx.get_record(&key)?.ok_or_else(|| missing(keys, email))?;
+        let owner = Owner::Email(keys.account(), email);
+        blobs.iter().for_each(|blob| reachability::remove(tx, blob, owner));
+        tx.delete(key);
+    }
+    threads::leave(tx, keys, &head.thread_keys)?;
+    Ok(head)
+}
+
+pub(super) fn missing(keys: AccountKeys, email: EmailId) -> EngineError {
+    EngineError::Inconsistent(format!("account {}: email {email} lacks a row", keys.account()))
 }

@@ -30,8 +30,8 @@ pub(super) fn expunge(
     };
     if !gone.is_empty() {
         mailbox.remove_instances(change, &gone)?;
+        emails::after_removal(change, mailbox.id, &gone)?;
         mailbox.close(change);
-        emails::after_removal(change, gone.iter().map(|(_, instance)| instance.email))?;
     }
     Ok(AccountReply::Expunged(gone.into_iter().map(|(uid, _)| uid).collect()))
 }

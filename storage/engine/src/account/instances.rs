@@ -47,16 +47,21 @@ impl Mailbox {
         size_bytes: u64,
         flags: Flags,
     ) -> Step<Uid> {
+        let instance = Instance { email, modseq: change.modseq, saved_date: change.stamp, size_bytes, flags };
+        self.insert(change, &instance)
+    }
+
+    /// Adds an instance, which has the mod-sequence of this command, under the next UID.
+    pub(super) fn insert(&mut self, change: &mut Change<'_, '_>, instance: &Instance) -> Step<Uid> {
         let uid = self.counters.uid_next;
         if uid.next() == uid {
             return Err(AccountRefusal::NoUidsLeft.into());
         }
         self.counters.uid_next = uid.next();
-        let instance = Instance { email, modseq: change.modseq, saved_date: change.stamp, size_bytes, flags };
-        self.counters.add(&instance);
-        change.tx.put_record(change.keys.instance(self.id, uid), &instance);
+        self.counters.add(instance);
+        change.tx.put_record(change.keys.instance(self.id, uid), instance);
         change.tx.put(change.keys.by_modseq(self.id, change.modseq, uid), Vec::new());
-        change.tx.put(change.keys.email_instance(email, self.id, uid), Vec::new());
+        change.tx.put(change.keys.email_instance(instance.email, self.id, uid), Vec::new());
         Ok(uid)
     }
 

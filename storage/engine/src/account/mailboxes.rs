@@ -101,7 +101,7 @@ fn delete_messages(change: &mut Change<'_, '_>, mailbox: MailboxId) -> Result<()
     for table in [Table::Instance, Table::InstanceByModSeq, Table::Tombstones] {
         change.tx.delete_range(change.keys.mailbox(table, mailbox).range());
     }
-    emails::after_removal(change, gone.into_iter().map(|(_, instance)| instance.email))
+    emails::after_removal(change, mailbox, &gone)
 }
 
 /// SUBSCRIBE and UNSUBSCRIBE. The name need not exist, and deleting a mailbox does not unsubscribe its name.

@@ -23,6 +23,7 @@ mod change_log;
 mod copies;
 mod copy_move;
 mod cost;
+pub(crate) mod deleted;
 mod deliver;
 mod duplicates;
 mod emails;

@@ -11,6 +11,7 @@ use securanet_model::{
 
 use super::{
     change::{Change, Step, row_of},
+    deleted::retired,
     duplicates, mailboxes,
     records::{AccountRow, Used},
     tables::{AccountKeys, OF_ONE_ACCOUNT},
@@ -24,7 +25,7 @@ use crate::{
 };
 
 /// Creates the account with INBOX and a mailbox for each special use, all subscribed. When it exists already, only the
-/// quota changes, so that the caller can retry after a lost reply.
+/// quota changes, so that the caller can retry after a lost reply. A removed account gets its mailboxes back.
 pub(super) fn provision(
     tx: &mut Tx<'_>,
     stamp: UnixMillis,
@@ -37,6 +38,9 @@ pub(super) fn provision(
     if tx.contains(&keys.state())? {
         let row = row_of(&tx.view(), account)?;
         usage::set_quota(tx, keys.state(), row, quota);
+        return Ok(AccountReply::Done);
+    }
+    if retired::revive(tx, account, domain, quota)? {
         return Ok(AccountReply::Done);
     }
     let row = AccountRow {
@@ -75,10 +79,14 @@ fn first_mailbox(change: &mut Change<'_, '_>, name: &MailboxName, special_use: O
 }
 
 /// Deletes the account with all its rows. Most tables are deleted as ranges. Only the references to blobs are sorted by
-/// blob, so all emails with blobs are read.
+/// blob, so all emails with blobs are read. A group that retains deleted mail only hides the account.
 pub(super) fn remove(tx: &mut Tx<'_>, stamp: UnixMillis, account: AccountRef) -> Step<AccountReply> {
     let row = row_of(&tx.view(), account)?;
     let keys = AccountKeys::new(tx.view().space(), account.id);
+    if crate::deleted::is_started(&tx.view())? {
+        retired::retire(tx, keys, row)?;
+        return Ok(AccountReply::Done);
+    }
     remove_reachability(tx, keys)?;
     OF_ONE_ACCOUNT.iter().for_each(|&table| tx.delete_range(keys.table(table).range()));
     duplicates::forget(tx, keys, stamp)?;

@@ -10,7 +10,9 @@ use securanet_model::{
 
 use super::{
     change::{Step, row_of},
-    change_log, info, instances, maildrop, names,
+    change_log,
+    emails::missing,
+    info, instances, maildrop, names,
     records::{EmailContent, EmailHead, Instance, MailboxCounters},
     tables::AccountKeys,
     tombstones, usage,
@@ -130,6 +132,9 @@ fn content(view: &ReadView<'_>, keys: AccountKeys, email: EmailId) -> Result<Opt
     let Some(head) = view.get_record::<EmailHead>(&keys.email(Table::Email, email))? else {
         return super::attached::content(view, keys, email);
     };
+    if view.contains(&keys.email(Table::DeletedEmail, email))? {
+        return Ok(None);
+    }
     let content: EmailContent =
         view.get_record(&keys.email(Table::EmailContent, email))?.ok_or_else(|| missing(keys, email))?;
     let blobs: Option<Vec<BlobId>> = match head.blobs {
@@ -143,10 +148,6 @@ fn content(view: &ReadView<'_>, keys: AccountKeys, email: EmailId) -> Result<Opt
         size_bytes: head.size_bytes,
         blobs: blobs.ok_or_else(|| missing(keys, email))?,
     }))
-}
-
-fn missing(keys: AccountKeys, email: EmailId) -> EngineError {
-    EngineError::Inconsistent(format!("account {}: email {email} lacks a row", keys.account()))
 }
 
 fn no_instance(keys: AccountKeys, mailbox: MailboxId, uid: Uid) -> EngineError {

@@ -13,6 +13,7 @@ use securanet_model::{
 
 use super::{
     change::{Change, Step, Stop},
+    deleted::retired::{self, Retired},
     records::{AccountRow, MailboxRow},
     tables::AccountKeys,
 };
@@ -31,12 +32,22 @@ pub(crate) fn recover(
     (first, last): (AccountId, AccountId),
 ) -> Result<u64, EngineError> {
     let mut accounts = Vec::new();
-    tx.view().visit_records(&range(tx.view().space(), first, Some(last)), Direction::Forward, |mut fields, row| {
-        accounts.push((AccountId::new(fields.u64()?), row));
+    let space = tx.view().space();
+    let existing = range(space, Table::AccountState, first, Some(last));
+    tx.view().visit_records(&existing, Direction::Forward, |mut fields, row| {
+        accounts.push((AccountId::new(fields.u64()?), row, false));
+        Ok(std::ops::ControlFlow::Continue(()))
+    })?;
+    // A removed account may be recovered later, and its clients may then still have their caches.
+    let removed = range(space, Table::RetiredAccount, first, Some(last));
+    tx.view().visit_records(&removed, Direction::Forward, |mut fields, retired: Retired| {
+        if retired.purged_below.is_none() {
+            accounts.push((AccountId::new(fields.u64()?), retired.row, true));
+        }
         Ok(std::ops::ControlFlow::Continue(()))
     })?;
     let mut mailboxes = 0;
-    for (account, row) in accounts {
+    for (account, row, is_removed) in accounts {
         mailboxes += match recover_one(tx, stamp, jump, account, row) {
             Ok(mailboxes) => mailboxes,
             Err(Stop::Engine(error)) => return Err(error),
@@ -44,22 +55,33 @@ pub(crate) fn recover(
                 return Err(EngineError::Inconsistent(format!("account {account} cannot be recovered: {refusal:?}")));
             }
         };
+        let keys = AccountKeys::new(space, account);
+        if is_removed && let Some(row) = tx.get_record(&keys.state())? {
+            retired::hide(tx, keys, row);
+        }
     }
     Ok(mailboxes)
 }
 
-/// The ids of accounts, ascending, from `first` on.
+/// The ids of existing and removed accounts, ascending, from `first` on.
 pub(crate) fn ids(view: &ReadView<'_>, first: AccountId, rows_max: usize) -> Result<Vec<AccountId>, EngineError> {
-    let rows = view.scan(&range(view.space(), first, None), Direction::Forward, rows_max)?;
-    rows.iter().map(|(key, _)| Ok(AccountId::new(crate::keys::Fields::of(key)?.u64()?))).collect()
+    let mut ids = Vec::new();
+    for table in [Table::AccountState, Table::RetiredAccount] {
+        for (key, _) in view.scan(&range(view.space(), table, first, None), Direction::Forward, rows_max)? {
+            ids.push(AccountId::new(crate::keys::Fields::of(&key)?.u64()?));
+        }
+    }
+    ids.sort_unstable();
+    ids.truncate(rows_max);
+    Ok(ids)
 }
 
-fn range(space: Space, first: AccountId, last: Option<AccountId>) -> KeyRange {
-    let key = |account: u64| space.key(Table::AccountState).u64(account);
+fn range(space: Space, table: Table, first: AccountId, last: Option<AccountId>) -> KeyRange {
+    let key = |account: u64| space.key(table).u64(account);
     let behind = last.and_then(|last| last.get().checked_add(1));
     match behind {
         Some(behind) => key(first.get()).to(key(behind)),
-        None => KeyRange { start: key(first.get()).into(), end: space.key(Table::AccountState).range().end },
+        None => KeyRange { start: key(first.get()).into(), end: space.key(table).range().end },
     }
 }
 

@@ -23,6 +23,7 @@
 //! | `Copy` | account, copy, part u8 | 0: the plan; 1: the progress | 2 a copy in steps |
 //! | `Contacts` | account, kind, fields | see `crate::contacts` | `ACCOUNT_CARDS_MAX` cards |
 //! | `AttachedContent` | account, email | size and recipe | 1 a card |
+//! | `DeletedEmail`, `DeletedByTime`, `DeletedTotals`, `RetiredAccount` | account, fields | see `super::deleted` | the policies |
 //! | `DomainUsage` | domain | [`records::DomainUsageRow`] | 1 a domain |
 //! | `AccountsGroup` | | [`records::GroupRow`] | 1 |
 //!

@@ -12,8 +12,8 @@
 
 use securanet_model::{EmailId, KeyedHash, ThreadId};
 
-use super::{change::Change, records::ThreadKey};
-use crate::EngineError;
+use super::{change::Change, records::ThreadKey, tables::AccountKeys};
+use crate::{EngineError, tx::Tx};
 
 /// Maximum number of keys that count a message.
 const THREAD_KEYS_MAX: usize = 8;
@@ -54,18 +54,18 @@ fn known(change: &Change<'_, '_>, keys: &[KeyedHash]) -> Result<Option<ThreadId>
 }
 
 /// Removes a deleted message from the counts of these keys.
-pub(super) fn leave(change: &mut Change<'_, '_>, keys: &[KeyedHash]) -> Result<(), EngineError> {
+pub(super) fn leave(tx: &mut Tx<'_>, account: AccountKeys, keys: &[KeyedHash]) -> Result<(), EngineError> {
     for key in keys {
-        let row_key = change.keys.thread_key(key);
-        match change.tx.get_record::<ThreadKey>(&row_key)? {
+        let row_key = account.thread_key(key);
+        match tx.get_record::<ThreadKey>(&row_key)? {
             Some(row) if row.messages > 1 => {
-                change.tx.put_record(row_key, &ThreadKey { messages: row.messages - 1, ..row });
+                tx.put_record(row_key, &ThreadKey { messages: row.messages - 1, ..row });
             }
-            Some(_) => change.tx.delete(row_key),
+            Some(_) => tx.delete(row_key),
             None => {
                 return Err(EngineError::Inconsistent(format!(
                     "account {}: a message's thread key has no row",
-                    change.keys.account()
+                    account.account()
                 )));
             }
         }

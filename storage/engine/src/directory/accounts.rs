@@ -12,7 +12,7 @@ use securanet_model::{
 use super::{
     Failure, Outcome,
     addresses::{self, AddressRow},
-    aliases, cluster, credentials, forwardings, grants, policies, references, source,
+    aliases, cluster, credentials, forwardings, grants, policies, references, removed, source,
 };
 use crate::{
     EngineError,
@@ -116,8 +116,9 @@ pub(super) fn update(
     Ok(DirectoryReply::Account(account))
 }
 
-pub(super) fn delete(tx: &mut Tx<'_>, id: AccountId) -> Outcome {
+pub(super) fn delete(tx: &mut Tx<'_>, clock: UnixMillis, id: AccountId) -> Outcome {
     let account = must_exist(tx, id)?;
+    removed::remember(tx, clock, id)?;
     source::forget_account(tx, id)?;
     addresses::free(tx, &account.address);
     references::remove_references_to(tx, &account.address)?;

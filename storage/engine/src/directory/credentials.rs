@@ -167,12 +167,12 @@ fn selector(phc: &str) -> Option<[u8; 4]> {
     Some([first, second, third, upper_bits])
 }
 
-fn get(view: &ReadView<'_>, id: AccountId) -> Result<CredentialsRow, EngineError> {
+pub(super) fn get(view: &ReadView<'_>, id: AccountId) -> Result<CredentialsRow, EngineError> {
     let row = view.get_record(&key(view, id))?;
     row.ok_or_else(|| EngineError::Inconsistent(format!("account {id} has no credentials row")))
 }
 
-fn store(tx: &mut Tx<'_>, id: AccountId, row: &CredentialsRow) {
+pub(super) fn store(tx: &mut Tx<'_>, id: AccountId, row: &CredentialsRow) {
     let key = key(&tx.view(), id);
     tx.put_record(key, row);
 }

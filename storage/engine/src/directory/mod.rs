@@ -32,6 +32,7 @@ mod policies;
 mod protection;
 mod references;
 mod relays;
+pub(crate) mod removed;
 mod resolve;
 mod source;
 mod sts;
@@ -135,7 +136,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::UpdateAccount { account, display_name, status, quota } => {
             accounts::update(tx, *account, display_name.as_deref(), *status, *quota)
         }
-        C::DeleteAccount { account } => accounts::delete(tx, *account),
+        C::DeleteAccount { account } => accounts::delete(tx, clock, *account),
         C::SetPassword { account, password } => credentials::set_password(tx, *account, password.as_ref()),
         C::AddAppPassword { account, label, verifiers } => {
             credentials::add_app_password(tx, clock, *account, label, verifiers)

@@ -61,6 +61,11 @@ pub(super) fn effective(
     Ok(Some((known.default.to_owned(), None)))
 }
 
+/// The value that is set for exactly this scope.
+pub(super) fn own(view: &ReadView<'_>, key: &str, scope: Scope) -> Result<Option<String>, EngineError> {
+    view.get_record(&row_key(view, scope, key))
+}
+
 /// Whether a boolean policy is true for an account.
 pub(super) fn is_true(view: &ReadView<'_>, key: &str, account: &Account) -> Result<bool, EngineError> {
     for scope in [Scope::Account(account.id), Scope::Domain(account.domain), Scope::Cluster] {

@@ -1,10 +1,16 @@
 //! The list of all policies.
 
 use super::{Kind, Policy, filter, protection};
-use crate::{contacts, level::Level, source};
+use crate::{contacts, deleted, level::Level, source};
 
 /// The policy for how long an unreachable store keeps its votes.
 pub const REPLACE_AFTER: &str = "cluster.replace_after";
+
+/// The policy that stops everything which deletes or overwrites data by itself. A restore of the cluster sets it.
+pub const CLUSTER_PAUSED: &str = "cluster.paused";
+
+/// Longest time for which deleted mail stays recoverable: ten years.
+const KEEP_SECONDS_MAX: u32 = 3650 * 86_400;
 /// Longest delay between two attempts: 30 days.
 const RETRY_SECONDS_MAX: u32 = 30 * 86_400;
 
@@ -48,6 +54,15 @@ const ENTRIES: &[Entry] = &[
         per_account: true,
         about: "whether app passwords may be used to log in",
     }.since(Level::FIRST),
+    Policy {
+        key: CLUSTER_PAUSED,
+        kind: Kind::Boolean,
+        unit: "",
+        default: "false",
+        per_domain: false,
+        per_account: false,
+        about: "whether purging of deleted mail, expiry of the quarantine, backups and synchronisation of sources are paused",
+    }.since(Level::PAUSE),
     Policy {
         key: REPLACE_AFTER,
         kind: Kind::Durations { count_min: 1, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
@@ -102,6 +117,24 @@ const ENTRIES: &[Entry] = &[
         per_account: true,
         about: "size above which the company address list can be searched but not synchronised",
     }.since(Level::CONTACTS),
+    Policy {
+        key: deleted::BYTES_MAX,
+        kind: Kind::Size,
+        unit: "",
+        default: "",
+        per_domain: true,
+        per_account: true,
+        about: "size of an account's deleted mail above which the newest is purged; empty: twice its quota, or 20G without one",
+    }.since(Level::DELETED_MAIL),
+    Policy {
+        key: deleted::KEEP,
+        kind: Kind::Durations { count_min: 1, count_max: 1, seconds_max: KEEP_SECONDS_MAX },
+        unit: "",
+        default: "14d",
+        per_domain: true,
+        per_account: true,
+        about: "time for which deleted messages and removed accounts can be recovered",
+    }.since(Level::DELETED_MAIL),
     filter::AUTHSERV_ID.since(Level::SCREENING),
     filter::BLOCKED_TYPE.since(Level::SCREENING),
     filter::BLOCKED_TYPES.since(Level::SCREENING),

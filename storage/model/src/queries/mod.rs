@@ -33,6 +33,7 @@ macro_rules! typed_queries {
 mod account;
 mod books;
 mod changes;
+mod deleted;
 mod directory;
 mod group;
 mod outbound;
@@ -42,8 +43,8 @@ mod screening;
 mod source;
 
 pub use self::{
-    account::*, books::*, changes::*, directory::*, group::*, outbound::*, protection::*, queue::*, screening::*,
-    source::*,
+    account::*, books::*, changes::*, deleted::*, directory::*, group::*, outbound::*, protection::*, queue::*,
+    screening::*, source::*,
 };
 
 /// A query of the enum `Q` whose answer is a `T`.

@@ -21,11 +21,15 @@ const SUSPECTS: Recent<AccountId> = Recent::new(Kind::Suspects as u8, u64::MAX, 
 /// Those that a query returns.
 const SUSPECTS_MAX: usize = 100;
 
-pub(super) fn get(view: &ReadView<'_>, id: AccountId) -> Result<Restrictions, EngineError> {
+pub(in super::super) fn get(view: &ReadView<'_>, id: AccountId) -> Result<Restrictions, EngineError> {
     Ok(view.get_record(&view.key(Table::Restrictions).u64(id.get()))?.unwrap_or_default())
 }
 
-fn update(tx: &mut Tx<'_>, id: AccountId, change: impl FnOnce(&mut Restrictions)) -> Result<(), EngineError> {
+pub(in super::super) fn update(
+    tx: &mut Tx<'_>,
+    id: AccountId,
+    change: impl FnOnce(&mut Restrictions),
+) -> Result<(), EngineError> {
     let mut row = get(&tx.view(), id)?;
     change(&mut row);
     tx.put_record(tx.key(Table::Restrictions).u64(id.get()), &row);

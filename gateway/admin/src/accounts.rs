@@ -1,7 +1,7 @@
 //! Accounts: creation, listing, changes and removal.
 //!
 //! An account is a row in the directory and mailboxes in its shard, and no commit spans both. Creation writes the row
-//! first. Removal suspends the account, empties its shard and deletes the row last. An interrupted request therefore
+//! first. Removal suspends the account, removes it from its shard and deletes the row last. An interrupted request therefore
 //! leaves a row, and the same request sent again completes it. No mailboxes are left without a row.
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
@@ -292,7 +292,8 @@ pub(crate) async fn update(
     Ok(Json(account.into()))
 }
 
-/// Removes an account with all its mail, the aliases that point to it, and its list memberships.
+/// Removes an account with all its mail, the aliases that point to it, and its list memberships. It can be recovered
+/// for the time of the policy `deleted.keep`.
 #[utoipa::path(delete, path = "/v1/accounts/{address}", params(("address" = String, Path)),
     responses((status = 204), (status = 404, body = Problem)))]
 pub(crate) async fn remove(

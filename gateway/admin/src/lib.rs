@@ -21,6 +21,7 @@ mod bans;
 mod compromise;
 mod contacts;
 mod coverage;
+mod deleted;
 mod deliveries;
 mod description;
 mod dkim;

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use crate::{
     NodeStatus,
+    deleted::usage::DeletedUsage,
     postmasters::{self, RoleAddress},
 };
 
@@ -20,6 +21,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Warnings about role addresses, and addresses in one warning.
 const SHOWN_MAX: usize = 3;
+const PAUSED: &str = "the policy cluster.paused is on: nothing is purged, backed up or synchronised; after a restore, end \
+                      the pause with `securanet backup resume`";
 
 /// Status of a node, with warnings about the settings of its cluster.
 #[derive(Serialize, ToSchema)]
@@ -37,12 +40,18 @@ pub(crate) struct Review {
     warnings: Vec<String>,
     /// The recipients of `postmaster` and `abuse` of each domain; null if they could not be read, which is a warning.
     postmasters: Option<Vec<RoleAddress>>,
+    /// Recoverable mail; null while an upgrade is incomplete, or if it could not be read, which is a warning.
+    deleted: Option<DeletedUsage>,
 }
 
 impl Review {
     pub(crate) async fn read(client: &StoreClient) -> Self {
-        let (hiding, postmasters) =
-            tokio::join!(in_time(client.hiding_addresses()), in_time(postmasters::all(client, Freshness::Any)));
+        let (hiding, postmasters, deleted, is_paused) = tokio::join!(
+            in_time(client.hiding_addresses()),
+            in_time(postmasters::all(client, Freshness::Any)),
+            in_time(DeletedUsage::read(client)),
+            in_time(client.is_paused(Freshness::Any))
+        );
         let mut warnings = match hiding {
             Ok(addresses) => Vec::from_iter(hidden_clients(&addresses)),
             Err(why) => vec![format!("it is not known whether client addresses are hidden: {why}")],
@@ -51,7 +60,15 @@ impl Review {
             Ok(addresses) => warnings.extend(distinct(addresses.iter().filter_map(|one| one.problem.as_deref()))),
             Err(why) => warnings.push(format!("the recipients of postmaster and abuse are not known: {why}")),
         }
-        Self { warnings, postmasters: postmasters.ok() }
+        if let Err(why) = &deleted {
+            warnings.push(format!("the size of deleted mail is not known: {why}"));
+        }
+        match is_paused {
+            Ok(true) => warnings.push(PAUSED.to_owned()),
+            Ok(false) => {}
+            Err(why) => warnings.push(format!("it is not known whether the cluster is paused: {why}")),
+        }
+        Self { warnings, postmasters: postmasters.ok(), deleted: deleted.ok().flatten() }
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
     cluster::{digest, enrolment, group, join, node, preflight, scrub, status},
     domains::{dkim, dmarc_report, domain, tls_report},
     machine::{demo, init, package, run},
-    mail::{ban, held, policy, quarantine, queue, relay},
+    mail::{ban, deleted, held, policy, quarantine, queue, relay},
     transfer,
 };
 use crate::api::AdminApi;
@@ -40,6 +40,7 @@ pub(crate) async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::Source { action, target } => source::run(&api(&target)?, action).await,
         Command::Password { action, target } => password::password(&api(&target)?, action).await,
         Command::Mailbox { action, target } => mailbox::mailbox(&api(&target)?, action).await,
+        Command::Deleted { action, target } => deleted::run(&api(&target)?, action).await,
         Command::Policy { action, target } => policy::policy(&api(&target)?, action).await,
         Command::Held { action, target } => held::held(&api(&target)?, action).await,
         Command::Quarantine { action, target } => quarantine::run(&api(&target)?, action).await,

@@ -31,7 +31,9 @@ use self::{
         package::{Completions, ManPages, Sendmail},
         run::Run,
     },
-    mail::{ban::Ban, held::Held, policy::Policy, quarantine::Quarantine, queue::Queue, relay::Relay},
+    mail::{
+        ban::Ban, deleted::Deleted, held::Held, policy::Policy, quarantine::Quarantine, queue::Queue, relay::Relay,
+    },
     transfer::{Export, Import},
 };
 
@@ -220,6 +222,15 @@ pub(crate) enum Command {
         /// Action on mailboxes.
         #[command(subcommand)]
         action: Mailbox,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// List, recover and purge the deleted mail of an account.
+    Deleted {
+        /// Action on deleted mail.
+        #[command(subcommand)]
+        action: Deleted,
         /// The node that gets the request.
         #[command(flatten)]
         target: Target,

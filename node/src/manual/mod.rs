@@ -14,6 +14,7 @@ macro_rules! page {
 page!(install, "install.md");
 page!(first_domain, "first_domain.md");
 page!(daily_tasks, "daily_tasks.md");
+page!(deleted_mail, "deleted_mail.md");
 page!(addresses, "addresses.md");
 page!(sending, "sending.md");
 page!(authentication, "authentication.md");

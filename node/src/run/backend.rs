@@ -31,11 +31,16 @@ use crate::{
     },
     config::Config,
     status::{gateway_node::GatewayNode, leader_contact::LeaderContact, startup::Startup, store_node::StoreNode},
-    store::local_store::LocalStore,
+    store::{local_store::LocalStore, purger},
 };
 
 /// A transfer of leadership takes a round trip and an election; the stop does not wait longer for nodes that do not respond.
 const RESIGN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long a starting store waits until its groups retain deleted mail. A member of a cluster may have no majority yet,
+/// and must start without one; a single node waits only for its disk.
+const RETENTION_PATIENCE_OF_MEMBER: Duration = Duration::from_secs(1);
+const RETENTION_PATIENCE_ALONE: Duration = Duration::from_secs(30);
 
 /// The store behind the protocols of this process.
 pub(crate) enum Backend {
@@ -144,6 +149,24 @@ impl Backend {
             tokio::select! {
                 () = draining => {}
                 () = quarantine::maintain(&client, || groups.is_leader(screening::GROUP)) => {}
+            }
+        });
+    }
+
+    /// Makes the groups retain deleted mail, if possible before the first client, and purges it in those that this store leads.
+    pub(crate) async fn maintain_deleted_mail(&self, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
+        let Self::Local(local) = self else { return };
+        let groups = local.groups.clone();
+        let shards = local.cluster.shards;
+        let client = self.client();
+        let patience = if local.member.is_some() { RETENTION_PATIENCE_OF_MEMBER } else { RETENTION_PATIENCE_ALONE };
+        // The task below tries again.
+        timeout(patience, purger::start(&client, shards)).await.ok();
+        let draining = shutdown.draining();
+        tasks.spawn(async move {
+            tokio::select! {
+                () = draining => {}
+                () = purger::maintain(&client, shards, |group| groups.is_leader(group)) => {}
             }
         });
     }

@@ -102,6 +102,7 @@ async fn start(
     let backend = Backend::open(&config, startup, &shutdown, &mut tasks).await?;
     let client = backend.client();
     crate::cluster::levels::await_known(&**client.store()).await;
+    Box::pin(backend.maintain_deleted_mail(&shutdown, &mut tasks)).await;
     let books = AddressBooks::new(client.clone());
     backend.list_local_accounts(&books, &shutdown, &mut tasks);
     let sources = sources::sources(&config, &books, &shutdown, &mut tasks);

@@ -30,6 +30,7 @@ const MEASURE: Duration = Duration::from_secs(10);
 
 const OLDEST_DUE: &str = "securanet_outbound_oldest_due_seconds";
 const OLDEST_PENDING: &str = "securanet_queue_oldest_pending_seconds";
+const DELETED_BYTES: &str = "securanet_deleted_bytes";
 const DISK_RESERVE: &str = "securanet_disk_reserve_bytes";
 
 /// Creates the report.
@@ -51,6 +52,10 @@ pub(crate) fn describe() {
     metrics::describe_gauge!(
         OLDEST_PENDING,
         "seconds that the oldest accepted mail in a group has waited for local mailboxes; on the leader's node, 0 on others"
+    );
+    metrics::describe_gauge!(
+        DELETED_BYTES,
+        "size of the deleted mail and the removed accounts that a group keeps for recovery"
     );
     metrics::describe_gauge!(DISK_RESERVE, "free disk space below which the store accepts no mail");
 }
@@ -131,6 +136,10 @@ impl Reporter {
         loop {
             for status in self.groups.status().iter().filter(|status| status.group != GroupId::DIRECTORY) {
                 let depth = self.query(status.group, queries::outbound_depth()).await;
+                if let Some(Some(retained)) = self.query(status.group, queries::retained()).await {
+                    let bytes = retained.deleted.plus(retained.removed).bytes;
+                    gauge!(DELETED_BYTES, "group" => status.group.to_string()).set(float(bytes));
+                }
                 // A replica without a leader may be old.
                 let current = depth.as_ref().filter(|_| status.leader.is_some());
                 current

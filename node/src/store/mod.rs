@@ -4,7 +4,9 @@
 pub(crate) mod blob_maintenance;
 pub(crate) mod damage;
 pub(crate) mod disk;
+mod headings;
 pub(crate) mod local_store;
+pub(crate) mod purger;
 pub(crate) mod replicated_store;
 pub(crate) mod store_service;
 pub(crate) mod transit;

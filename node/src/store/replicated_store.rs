@@ -21,6 +21,7 @@ use securanet_gateway::{
         Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
         content::{HeaderChange, Ingested, Sealed},
+        deleted::DeletedAnswer,
         delivery::DeliverTo,
         directory::{DirectoryCommand, DirectoryReply},
         level::Levels,
@@ -33,7 +34,7 @@ use securanet_gateway::{
 use securanet_raft::Groups;
 use tokio::sync::watch;
 
-use super::{disk::DiskWatch, transit};
+use super::{disk::DiskWatch, headings, transit};
 
 /// The replicated store of this node.
 pub(crate) struct ReplicatedStore {
@@ -196,6 +197,10 @@ impl Store for ReplicatedStore {
             let is_page = matches!(query, Query::Account(_, AccountQuery::Page(_)));
             let (mut answer, index) = self.groups.query(group, query, freshness).await?;
             open_summaries(&mut answer, is_page)?;
+            if let Answer::Deleted(DeletedAnswer::Messages(mut page)) = answer {
+                let decoded = blocking(move || headings::decode(&mut page).map(|()| page)).await?;
+                answer = Answer::Deleted(DeletedAnswer::Messages(decoded));
+            }
             Ok(Answered { answer, index })
         })
     }

@@ -6,6 +6,7 @@
 
 mod contacts;
 pub(crate) mod defence;
+mod deleted;
 mod lists;
 mod nodes;
 mod outbound;

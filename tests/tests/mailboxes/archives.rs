@@ -187,7 +187,7 @@ fn terminal_gets_no_archive_and_is_asked_before_messages_are_deleted() {
     ann.imap_ok("CREATE Empty").unwrap();
     for (typed, is_deleted) in [("\n", false), ("no\n", false), ("Y\n", true)] {
         let (succeeded, told) = on_terminal("mailbox delete $ANN inbox/Asked", typed);
-        assert!(succeeded == is_deleted && told.contains("its 1 message for good"), "{told}");
+        assert!(succeeded == is_deleted && told.contains("its 1 message? [y/N]"), "{told}");
         assert_eq!(filled(&server, "ann").len(), if is_deleted { 2 } else { 3 });
     }
     for words in ["mailbox delete $ANN Empty", "mailbox delete $ANN Forced --yes"] {

@@ -5,6 +5,7 @@ mod archives;
 mod channel_binding;
 mod clients;
 mod corpus;
+mod deleted_mail;
 mod heavy_mail;
 mod imap_capabilities;
 mod imap_input;

@@ -13,9 +13,9 @@ use axum::{Router, middleware, routing::get};
 
 use self::operation::{Class, Operation, operation};
 use crate::{
-    Api, accounts, aliases, bans, compromise, contacts, deliveries, description, dkim, domains, enrolment, error,
-    explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes, passwords, policies,
-    postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
+    Api, accounts, aliases, bans, compromise, contacts, deleted, deliveries, description, dkim, domains, enrolment,
+    error, explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes, passwords,
+    policies, postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
 };
 
 /// All operations. `Allow` lists the methods of a path in the order of their rows.
@@ -99,6 +99,12 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(messages::import, Untimed),
     operation!(messages::export, Untimed),
     operation!(messages::update, Untimed),
+    operation!(deleted::list, Timed),
+    operation!(deleted::recover, Timed),
+    operation!(deleted::purge, Timed),
+    operation!(deleted::removed::list, Timed),
+    operation!(deleted::removed::recover, Timed),
+    operation!(deleted::removed::purge, Untimed),
     operation!(held::list, Timed),
     operation!(held::release, Timed),
     operation!(held::discard, Timed),

@@ -88,6 +88,10 @@ pub(crate) async fn sync(
     input::Json(SyncRequest { allow_removals }): input::Json<SyncRequest>,
 ) -> Result<Json<SourceView>, ApiError> {
     let source = find(&api, &name).await?;
+    if api.client.is_paused(Freshness::Now).await? {
+        return Err(ApiError::conflict("sources are not synchronised while the policy cluster.paused is on")
+            .remedy("after a restore, end the pause with `securanet backup resume`"));
+    }
     change(&api, SourceCommand::RequestSync { source: source.name.clone(), allow_removals }.into()).await?;
     super::view(&api, source).await.map(Json)
 }

@@ -1,4 +1,5 @@
-//! Upkeep of the quarantine: deletes old messages, and sends each recipient at most one notice a day.
+//! Upkeep of the quarantine: deletes old messages unless the cluster is paused, and sends each recipient at most one
+//! notice a day.
 
 use std::{fmt::Write, time::Duration};
 
@@ -44,7 +45,7 @@ async fn step(client: &StoreClient) -> Result<bool, StoreError> {
     let QuarantineDue { has_expired, notices, size_bytes } =
         client.read_group(GROUP, queries::quarantine_due(clock::now()), Freshness::Any).await?;
     metric::quarantine_bytes(size_bytes);
-    if has_expired {
+    if has_expired && !client.is_paused(Freshness::Any).await? && !client.is_paused(Freshness::Now).await? {
         client.screening(GROUP, ScreeningCommand::Expire).await?;
     }
     let mut has_sent = false;

@@ -3,6 +3,7 @@
 //! It has two implementations: in-process on a node that is a store itself, and [`crate::store::remote`] over the network.
 
 pub mod client;
+pub mod deleted;
 pub mod message_list;
 pub mod origin;
 pub mod remote;

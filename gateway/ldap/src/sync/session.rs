@@ -5,6 +5,7 @@ use std::time::Duration;
 use securanet_gateway::{
     model::{
         Freshness,
+        limits::DIRECTORY_LAG_MILLIS,
         source::{REPORT_LINES_MAX, SourceCommand, SourceState, SyncChange, SyncReport},
     },
     source::SourceFault,
@@ -140,6 +141,12 @@ impl<'a> Session<'a> {
 
     async fn step(&mut self, state: &SourceState, reader: &mut Reader) -> Result<(), SourceFault> {
         let now = Instant::now();
+        if self.ldap.store.is_paused(Freshness::Within(DIRECTORY_LAG_MILLIS)).await.map_err(store_fault)? {
+            // Without a mirror, the end of the pause starts a full run.
+            self.mirror = None;
+            self.next_poll = now + POLL_PERIOD;
+            return Ok(());
+        }
         let is_requested = state.requested > state.completed;
         let wanted = publication::wanted(&self.ldap.books, &self.servers.source).await.map_err(store_fault)?;
         if wanted != self.published {

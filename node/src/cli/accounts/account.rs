@@ -8,7 +8,10 @@ use hyper::Method;
 use securanet_gateway::mail::visible::{read, visible};
 use serde_json::json;
 
-use super::quota::{QuotaArgs, quota};
+use super::{
+    quota::{QuotaArgs, quota},
+    removed,
+};
 use crate::{
     api::{AdminApi, escape},
     cli::domains::domain::postmaster::warn_of_new_postmaster,
@@ -43,6 +46,9 @@ pub(crate) enum Account {
         /// Only accounts of this domain.
         #[arg(long)]
         domain: Option<String>,
+        /// List the removed accounts that can be recovered instead.
+        #[arg(long)]
+        removed: bool,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -91,7 +97,18 @@ pub(crate) enum Account {
         #[command(flatten)]
         quota: QuotaArgs,
     },
-    /// Remove an account and all its mail.
+    /// Recover a removed account with its mail. It is suspended until `account resume`.
+    Recover {
+        /// Former address of the account.
+        address: String,
+        /// New address, if the former one is in use.
+        #[arg(long = "as", value_name = "ADDRESS")]
+        new_address: Option<String>,
+        /// Id from `account list --removed`, if several accounts had the address.
+        #[arg(long)]
+        id: Option<u64>,
+    },
+    /// Remove an account and all its mail. It can be recovered for the time of the policy deleted.keep.
     Remove {
         /// Address of the account.
         address: String,
@@ -120,8 +137,11 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             let made = api.json(Method::POST, "/v1/accounts", Some(new)).await?;
             say!("account {} added", text(&made["address"]));
         }
-        Account::List { domain, json } => {
+        Account::List { domain, removed: is_removed, json } => {
             let filter = domain.map(|domain| format!("?domain={}", escape(&domain))).unwrap_or_default();
+            if is_removed {
+                return removed::list(api, &filter, json).await;
+            }
             let columns = [
                 ("address", "address"),
                 ("name", "display_name"),
@@ -162,6 +182,7 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             api.json(Method::PATCH, &account_path(&address), Some(change)).await?;
             say!("quota of {address} set");
         }
+        Account::Recover { address, new_address, id } => removed::recover(api, &address, new_address, id).await?,
         Account::Remove { address, yes } => remove_account(api, &address, yes).await?,
     }
     Ok(())

@@ -41,7 +41,7 @@ pub(crate) enum Mailbox {
         /// New name.
         to: String,
     },
-    /// Delete a mailbox and its messages. On a terminal, asks first if it has messages.
+    /// Delete a mailbox and its messages. `deleted recover` brings them back. On a terminal, asks first if it has any.
     Delete {
         /// Address of the account.
         address: String,
@@ -97,7 +97,7 @@ async fn confirm_deletion(api: &AdminApi, address: &str, name: &str) -> anyhow::
     };
     let messages = &mailbox["messages"];
     let noun = if messages == 1 { "message" } else { "messages" };
-    let question = format!("delete mailbox {name} of {address} and its {messages} {noun} for good?");
+    let question = format!("delete mailbox {name} of {address} and its {messages} {noun}?");
     ensure!(confirm(&question)?, "not confirmed; nothing was changed");
     Ok(())
 }

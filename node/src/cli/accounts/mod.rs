@@ -8,5 +8,6 @@ pub(crate) mod list;
 pub(crate) mod mailbox;
 pub(crate) mod password;
 pub(crate) mod quota;
+pub(crate) mod removed;
 pub(crate) mod send_as;
 pub(crate) mod source;

@@ -122,6 +122,10 @@ impl Mail {
     const ACCOUNTS: Self =
         Self { kind: "accounts", remedy: "Export its accounts and join with an empty data_directory" };
     const MAILBOXES: Self = Self { kind: "mailboxes", ..Self::ACCOUNTS };
+    const REMOVED: Self = Self {
+        kind: "removed accounts",
+        remedy: "Run it without [cluster] and purge what `securanet account list --removed` shows (`securanet deleted purge`)",
+    };
     const QUEUED: Self = Self {
         kind: "queued messages",
         remedy: "Run it without [cluster] until `securanet status` shows no waiting mail",
@@ -162,6 +166,10 @@ async fn mail(groups: &Groups, shards: u32) -> anyhow::Result<Option<Mail>> {
     for shard in (1..=shards).map(GroupId::new) {
         if query_local(groups, shard, queries::totals()).await?.messages > 0 {
             return Ok(Some(Mail::MAILBOXES));
+        }
+        let retained = query_local(groups, shard, queries::retained()).await?;
+        if retained.is_some_and(|retained| retained.deleted.plus(retained.removed).messages > 0) {
+            return Ok(Some(Mail::REMOVED));
         }
         let local = query_local(groups, shard, queries::queue_depth()).await?;
         let outbound = query_local(groups, shard, queries::outbound_depth()).await?;

@@ -4,6 +4,7 @@
 
 mod bounds;
 mod copies;
+mod deleted;
 mod delivery;
 mod mailboxes;
 mod messages;

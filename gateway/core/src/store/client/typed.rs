@@ -95,7 +95,7 @@ impl StoreClient {
     /// Reads from the queues, the quarantine, the address books or the totals of a group.
     ///
     /// # Errors
-    /// [`StoreError`]; [`StoreError::NeedsUpgrade`] for a query about screening below its level.
+    /// [`StoreError`]; [`StoreError::NeedsUpgrade`] for a query about screening or deleted mail below its level.
     pub async fn read_group<T>(
         &self,
         group: GroupId,
@@ -105,6 +105,9 @@ impl StoreClient {
         let TypedQuery { query, unpack } = query;
         if matches!(query, Query::Screening(_)) {
             self.require_screening(group)?;
+        }
+        if matches!(query, Query::Deleted(_)) {
+            self.require_deleted_mail(group)?;
         }
         unpack(self.store.query(group, query, as_of).await?.answer)
     }

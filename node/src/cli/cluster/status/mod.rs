@@ -93,6 +93,7 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
     lines.push(String::new());
     let role_addresses = rows(&status["postmasters"]);
     lines.extend(if all { postmasters::each(role_addresses) } else { postmasters::summary(role_addresses) });
+    lines.extend(deleted(&status["deleted"]));
     lines.extend(node(status));
     lines.join("\n")
 }
@@ -171,6 +172,15 @@ fn mail(groups: &[Value], now_millis: u64) -> String {
     let leaving = sum(&|group| &group["outbound"]["waiting"]) + sum(&|group| &group["outbound"]["taken"]);
     let came = oldest(&|group| &group["outbound"]["oldest_unix_millis"]).unwrap_or_default();
     format!("waiting mail: {pending} for local mailboxes{since}; {leaving} outbound{came}")
+}
+
+/// The size of the mail that can be recovered, if it is known.
+fn deleted(usage: &Value) -> Option<String> {
+    let size = size(usage["bytes"].as_u64()?);
+    Some(format!(
+        "deleted mail: {size}; messages: {}, removed accounts: {}",
+        usage["messages"], usage["removed_accounts"]
+    ))
 }
 
 /// The node that sent the status, and its disk if it has one.

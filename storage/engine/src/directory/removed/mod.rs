@@ -4,6 +4,8 @@
 
 mod relations;
 pub(crate) mod terms;
+#[cfg(test)]
+mod tests;
 
 use std::ops::ControlFlow;
 

@@ -29,6 +29,7 @@ mod reachability;
 mod recent;
 mod recover;
 mod requests;
+pub mod restore;
 mod screening;
 mod tx;
 

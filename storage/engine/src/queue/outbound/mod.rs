@@ -82,6 +82,7 @@ mod lease;
 mod moves;
 mod operate;
 mod report;
+pub(crate) mod restore;
 mod rows;
 mod schedule;
 mod settle;

@@ -8,6 +8,7 @@ mod fairness;
 mod invariants;
 mod random_workers;
 mod reports;
+mod restore;
 mod scenarios;
 mod schedules;
 mod table;

@@ -54,6 +54,7 @@ pub mod placement;
 mod query;
 mod read_index;
 pub mod recover;
+pub mod restore;
 pub mod retention;
 mod router;
 pub mod runtime;

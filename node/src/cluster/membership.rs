@@ -12,7 +12,7 @@ use securanet_gateway::model::{NodeName, ReplicaId, level::Level};
 use securanet_kv::rocks::make_directory;
 use serde::{Deserialize, Serialize};
 
-use super::joining::single_node;
+use super::{joining::single_node, restoring};
 use crate::{
     config::Config,
     replace::{Readers, replace},
@@ -91,6 +91,7 @@ impl DataDirectory {
     /// Reads the file; none if the directory is new.
     pub(crate) fn read(data: &Path) -> anyhow::Result<Option<Self>> {
         single_node::check_not_moving(data)?;
+        restoring::check_not_restoring(data)?;
         let file = data.join(FILE);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,

@@ -17,4 +17,5 @@ pub(crate) mod node_list;
 mod old_copy;
 mod placer;
 pub(crate) mod reports;
+pub(crate) mod restoring;
 pub(crate) mod service;

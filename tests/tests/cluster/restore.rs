@@ -1,4 +1,4 @@
-//! The backup and restore of `backup.md`: no number that a client has seen is assigned again (promise P3).
+//! The backup and restore of `directory_copy.md`: no number that a client has seen is assigned again (promise P3).
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
@@ -10,7 +10,7 @@ use securanet_tests::{
     server::{Options, Server, must},
 };
 
-const PAGE: &str = include_str!("../../../node/src/manual/backup.md");
+const PAGE: &str = include_str!("../../../node/src/manual/directory_copy.md");
 
 /// Runs the commands of the page's first (0) or second (1) block, with the folders of this server.
 fn follow_page(server: &mut Server, block: usize) {

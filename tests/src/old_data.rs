@@ -70,6 +70,19 @@ fn check_life(server: &mut Server) {
     assert!(imap.fetch_message(uid).unwrap().ends_with(message.as_bytes()));
 }
 
+/// The same as [`check_mail`] for a restored backup, whose UIDVALIDITYs are new.
+pub fn check_restored(server: &mut Server, fixture: &Fixture) {
+    check_mail(server, fixture);
+    assert!(server.command("contact list").unwrap().contains("supplier@remote.example"));
+    let client = crate::contacts::Client::new(server, "ann");
+    let card = client.expect(200, &format!("GET {}contacts/friend.vcf", client.home().unwrap()), &[], "").unwrap();
+    assert!(card.body.contains("FN:Friend"), "{card:?}");
+    server.command(&format!("deleted recover {} --into Recovered", address("ann"))).unwrap();
+    let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
+    imap.imap_ok("SELECT Recovered").unwrap();
+    assert!(String::from_utf8(imap.fetch_message(1).unwrap()).unwrap().contains("@remote.example>"));
+}
+
 /// Compares all responses with those of the fixture, then delivers new mail and kills the server.
 pub fn check_mail(server: &mut Server, fixture: &Fixture) {
     let messages: usize = fixture.said.iter().map(|said| said.answer.join("").matches("BODY[]").count()).sum();

@@ -12,30 +12,70 @@
 //!     FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME=$((1735732800 - $(date +%s))) \
 //!     LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1 target/debug/fixture tests/fixtures/release-N'
 //! ```
+//!
+//! With `--backup tests/fixtures/backup-N.tar.gz` instead of the folder, it creates a backup with its key and the responses.
 
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, bail, ensure};
 use securanet_tests::{
+    backups::Backups,
+    contacts,
     dialogue::Dialogue,
     random::Random,
     real_ports::wait,
     release::{Fixture, run_commands, seconds_since_writing},
-    server::{Server, address, must},
+    server::{Options, Server, address, must},
     sources::{Directory, WINDOWS_PASSWORD},
 };
 
-const USAGE: &str = "fixture FOLDER";
+const USAGE: &str = "fixture FOLDER | fixture --backup ARCHIVE";
 /// Not part of the fixture: RocksDB's info log contains paths of this machine; the other files are created at each
 /// start.
 const LEFT_OUT: [&str; 5] = ["LOG", "LOG.old*", "LOCK", "admin-token", "addresses.json"];
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let [folder] = words.as_slice() else { bail!(USAGE) };
-    let folder = Path::new(folder);
+    let (path, is_backup) = match words.as_slice() {
+        [folder] => (Path::new(folder), false),
+        [option, archive] if option == "--backup" => (Path::new(archive), true),
+        _ => bail!(USAGE),
+    };
     ensure!(seconds_since_writing()?.abs() < 600, "the clock must be that of all fixtures: see this program's source");
-    ensure!(!folder.exists(), "{} exists already: a release's folder is created only once", folder.display());
+    ensure!(!path.exists(), "{} exists already: a release's fixture is created only once", path.display());
+    if is_backup { backup(path) } else { data_directory(path) }
+}
+
+/// One chain: snapshots with mail and contacts, then a log with more of both and with deleted mail.
+fn backup(archive: &Path) -> anyhow::Result<()> {
+    let backups = Backups::in_directory()?;
+    let config = format!("{}\n{}", contacts::LISTENERS, backups.section("a"));
+    let often = Options { config: format!("{config}snapshot_every = \"2s\"\n"), ..Options::default() };
+    let mut server = Server::start_with(often, &["ann", "bob", "cid", "dan"])?;
+    server.command("backup run")?;
+    let device_password = directory(&server)?;
+    mail(&server)?;
+    server.command("contact add supplier@remote.example --name Supplier --phone +4930123")?;
+    server.command("backup run")?;
+    server.terminate()?;
+    server.set_config(&config);
+    server.restart()?;
+    later(&server)?;
+    let client = contacts::Client::new(&server, "ann");
+    let put = format!("PUT {}contacts/friend.vcf", client.home()?);
+    client.expect(201, &put, &["Content-Type: text/vcard"], &contacts::card("friend", "Friend", ""))?;
+    server.command("backup run")?;
+
+    // Only what a restore leaves as it is: not the UIDVALIDITY.
+    let of_ann = [QUESTIONS[0], "UIDL", "EXAMINE INBOX", ALL, "EXAMINE \"Work/Über\"", ALL, "EXAMINE Drafts", ALL];
+    let mut said = run_commands(&server, "ann", &of_ann)?;
+    said.extend(run_commands(&server, "bob", &of_ann[..4])?);
+    server.terminate()?;
+    Fixture::write(backups.folder(), &device_password, &said)?;
+    pack(backups.folder(), &["answers.json", "backup.key", "destination"], archive)
+}
+
+fn data_directory(folder: &Path) -> anyhow::Result<()> {
     let mut server = Server::start(&["ann", "bob", "cid", "dan"])?;
 
     let device_password = directory(&server)?;
@@ -49,7 +89,7 @@ fn main() -> anyhow::Result<()> {
     server.kill();
 
     fs::create_dir_all(folder)?;
-    pack(server.folder(), &folder.join("data.tar.gz"))?;
+    pack(server.folder(), &["data"], &folder.join("data.tar.gz"))?;
     server.restart()?;
     // One session for each account, as in the test: the first command that enables CONDSTORE gets another line.
     let of_folder = ["EXAMINE \"Work/Über\"", ALL, "STATUS \"Work/Über\" (MESSAGES)"];
@@ -205,10 +245,10 @@ fn broken() -> String {
         .to_owned()
 }
 
-fn pack(folder: &Path, archive: &Path) -> anyhow::Result<()> {
+fn pack(folder: &Path, names: &[&str], archive: &Path) -> anyhow::Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mtime=@0", "-I", "gzip -9n"]);
     tar.args(LEFT_OUT.map(|name| format!("--exclude={name}")));
-    tar.arg("-cf").arg(archive).arg("-C").arg(folder).arg("data");
+    tar.arg("-cf").arg(archive).arg("-C").arg(folder).args(names);
     must(tar, "").map(drop)
 }

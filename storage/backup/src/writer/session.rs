@@ -292,7 +292,7 @@ fn obstacle(uplink: &Uplink, chain: &ChainState, unsent: Option<&Unsent>) -> Res
     match (numbered(last)?.as_slice(), unsent.filter(|unsent| unsent.name == *name)) {
         ([], Some(unsent)) => {
             // Otherwise it would be all that another destination has of the chain.
-            if last == 0 || numbered(last - 1)?.is_empty() {
+            if last > 0 && numbered(last - 1)?.is_empty() {
                 return Ok(Some(not_there));
             }
             uplink.upload(name, unsent.bytes.clone().into()).map(|()| None)

@@ -145,6 +145,8 @@ impl Writer {
         if is_requested || schedule::is_chain_due(newest, &self.settings, now) {
             session.saved.last_full = self.full.or(session.saved.last_full);
             session.begin_chain(&self.settings, now)?;
+            // So the first manifest precedes all packs, and refers to none.
+            self.rounds.hurry();
         }
         self.full = None;
         let wait = self.rounds.wait(self.settings.interval, now);

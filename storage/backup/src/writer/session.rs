@@ -289,6 +289,10 @@ fn obstacle(uplink: &Uplink, chain: &ChainState, unsent: Option<&Unsent>) -> Res
     }
     let Some((name, hash)) = &chain.last_manifest else { return Ok(None) };
     let last = chain.next_manifest - 1;
+    // A destination that was emptied while the writer ran has only the later ones.
+    if last > 0 && numbered(0)?.is_empty() {
+        return Ok(Some("the destination lacks its first manifest"));
+    }
     match (numbered(last)?.as_slice(), unsent.filter(|unsent| unsent.name == *name)) {
         ([], Some(unsent)) => {
             // Otherwise it would be all that another destination has of the chain.

@@ -38,6 +38,14 @@ impl Chain {
     pub(super) fn open(repository: &Repository, name: ChainName) -> Result<Result<Self, Unreadable>, BackupError> {
         let mut manifests: BTreeMap<u64, Vec<Object>> = BTreeMap::new();
         let mut listed = repository.destination.list(&name.manifests())?;
+        if listed.is_empty() && repository.destination.list(&name.packs())?.iter().any(|pack| repository.trusts(pack)) {
+            // The first manifest precedes all packs, but the writer may have stored both just now.
+            listed = repository.destination.list(&name.manifests())?;
+            if listed.is_empty() {
+                let error = Some(BackupError::damaged(&name.manifests(), "all manifests are missing"));
+                return Ok(Err(Unreadable { name, error }));
+            }
+        }
         listed.sort_by_key(|object| object.stored);
         for object in listed.into_iter().filter(|object| repository.trusts(object)) {
             if let Some(number) = name.number_of(&object.name) {

@@ -35,7 +35,7 @@ pub enum Stays {
     Recent,
     /// No newer chain covers this group.
     LastOf(GroupId),
-    /// It cannot be read, and its cluster has no complete chain that can.
+    /// It cannot be read, and no newer chain that can be read replaces it.
     Unreadable,
 }
 
@@ -48,10 +48,11 @@ pub fn decide(repository: &Repository, keep: Duration, now: UnixMillis) -> Resul
     for cluster in repository.clusters()? {
         let readable = cluster.chains.iter().map(|chain| (chain.name(), last_of(&cluster, chain.name())));
         let is_covered = !cluster.restorable().is_empty();
+        let is_replaced = |name: &ChainName| is_covered && cluster.chains.iter().any(|chain| chain.name().id > name.id);
         let unreadable = cluster
             .unreadable
             .iter()
-            .map(|chain| (&chain.name, (chain.error.is_some() && !is_covered).then_some(Stays::Unreadable)));
+            .map(|chain| (&chain.name, (chain.error.is_some() && !is_replaced(&chain.name)).then_some(Stays::Unreadable)));
         for (name, stays) in readable.chain(unreadable) {
             let objects = objects(repository, name)?;
             let stored = objects.iter().map(|object| object.stored).max();

@@ -49,10 +49,9 @@ pub fn decide(repository: &Repository, keep: Duration, now: UnixMillis) -> Resul
         let readable = cluster.chains.iter().map(|chain| (chain.name(), last_of(&cluster, chain.name())));
         let is_covered = !cluster.restorable().is_empty();
         let is_replaced = |name: &ChainName| is_covered && cluster.chains.iter().any(|chain| chain.name().id > name.id);
-        let unreadable = cluster
-            .unreadable
-            .iter()
-            .map(|chain| (&chain.name, (chain.error.is_some() && !is_replaced(&chain.name)).then_some(Stays::Unreadable)));
+        let unreadable = cluster.unreadable.iter().map(|chain| {
+            (&chain.name, (chain.error.is_some() && !is_replaced(&chain.name)).then_some(Stays::Unreadable))
+        });
         for (name, stays) in readable.chain(unreadable) {
             let objects = objects(repository, name)?;
             let stored = objects.iter().map(|object| object.stored).max();

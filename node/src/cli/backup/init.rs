@@ -32,7 +32,7 @@ const ATTEMPTS: usize = 3;
 #[derive(Debug, Args)]
 pub(crate) struct Init {
     /// Do not ask for proof that the new key was copied.
-    #[arg(long, short)]
+    #[arg(long)]
     yes: bool,
     /// Continue although the destination has backups with another key, which only that key can restore.
     #[arg(long)]
@@ -198,7 +198,9 @@ fn lock(protection: &Protection, needed: Duration) -> Result<String, String> {
         Protection::Governance { days } => {
             Err(format!("the Object Lock of {days} days is in governance mode, which privileged users can lift"))
         }
-        Protection::Compliance { days } => Ok(format!("Object Lock: {days} days in compliance mode; {needed} are needed.")),
+        Protection::Compliance { days } => {
+            Ok(format!("Object Lock: {days} days in compliance mode; {needed} are needed."))
+        }
     }
 }
 

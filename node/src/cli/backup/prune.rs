@@ -38,7 +38,7 @@ pub(crate) struct Prune {
     #[arg(long)]
     dry_run: bool,
     /// Do not ask.
-    #[arg(long, short)]
+    #[arg(long)]
     yes: bool,
 }
 

@@ -6,6 +6,7 @@
 
 pub mod attacks;
 pub mod backups;
+pub mod backup_site;
 pub mod cluster;
 pub mod contacts;
 pub mod container;

@@ -29,6 +29,7 @@ page!(contact_import, "contact_import.md");
 page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
 page!(kubernetes, "kubernetes.md");
+page!(kubernetes_backup, "kubernetes_backup.md");
 page!(enrolment, "enrolment.md");
 page!(upgrading, "upgrading.md");
 page!(backup, "backup.md");

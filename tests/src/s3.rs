@@ -5,6 +5,7 @@
 use std::{
     fs::{self, File},
     io::Write,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
@@ -31,14 +32,30 @@ pub struct S3 {
     folder: TempDir,
     /// The first is that of S3.
     ports: Vec<u16>,
+    /// The address of S3 if it has HTTPS.
+    tls_address: Option<Ipv4Addr>,
     process: Option<Child>,
 }
 
 impl S3 {
     /// Starts an empty server, and waits until it stores objects: about 20 seconds.
     pub fn start() -> anyhow::Result<Self> {
-        must(Command::new(SCRIPT), "")?;
-        let mut s3 = Self { folder: tempfile::tempdir()?, ports: free_ports()?, process: None };
+        Self::start_at(None)
+    }
+
+    /// As [`Self::start`], with HTTPS on an address of the test's own network. Clients need [`Self::ca_file`].
+    pub fn start_with_tls(address: Ipv4Addr) -> anyhow::Result<Self> {
+        Self::start_at(Some(address))
+    }
+
+    /// Installs the server, for a test that starts it in a network without access to packages.
+    pub fn install() -> anyhow::Result<()> {
+        must(Command::new(SCRIPT), "").map(drop)
+    }
+
+    fn start_at(tls_address: Option<Ipv4Addr>) -> anyhow::Result<Self> {
+        Self::install()?;
+        let mut s3 = Self { folder: tempfile::tempdir()?, ports: free_ports()?, tls_address, process: None };
         s3.restart()?;
         Ok(s3)
     }
@@ -63,6 +80,7 @@ impl S3 {
         let mut command = Command::new(SCRIPT);
         command.arg(self.folder.path()).args(self.ports.iter().map(u16::to_string));
         command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
+        command.env("TLS_ADDRESS", self.tls_address.map(|address| address.to_string()).unwrap_or_default());
         self.process = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         let start = Instant::now();
         while !self.is_ready() {
@@ -76,7 +94,14 @@ impl S3 {
 
     /// The server's URL.
     pub fn endpoint(&self) -> String {
-        format!("http://127.0.0.1:{}", self.ports[0])
+        let port = self.ports[0];
+        self.tls_address
+            .map_or_else(|| format!("http://127.0.0.1:{port}"), |address| format!("https://{address}:{port}"))
+    }
+
+    /// The certificate authority of a server with HTTPS.
+    pub fn ca_file(&self) -> PathBuf {
+        self.folder.path().join("ca.pem")
     }
 
     /// Creates a bucket; with days, one with versions and Object Lock in compliance mode.
@@ -143,6 +168,9 @@ impl S3 {
         curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", format!("{KEY_ID}:{SECRET}").as_str()]);
         curl.args(["--request", method, "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
         curl.args(headers.iter().flat_map(|header| ["--header", *header]));
+        if self.tls_address.is_some() {
+            curl.arg("--cacert").arg(self.ca_file());
+        }
         if !body.is_empty() {
             curl.args(["--header", "content-type: application/octet-stream", "--data-binary"]);
             curl.arg(format!("@{}", file.path().display()));

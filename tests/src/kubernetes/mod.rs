@@ -25,6 +25,7 @@ pub use self::{namespace::Namespace, pod::Pod};
 use crate::{
     real_ports::{obstacle, program},
     restart,
+    s3::S3,
     server::{self, binary, must},
     skip,
 };
@@ -65,6 +66,7 @@ pub fn run(test: impl FnOnce(&Kubernetes) -> anyhow::Result<()>) {
     assert!(installed.status.success(), "Kubernetes could not be installed: {said}");
     // Its network has no access to packages.
     manifests::tools();
+    S3::install().unwrap();
     restart::run_child(script("run")).unwrap();
 }
 

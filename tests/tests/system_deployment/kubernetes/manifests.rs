@@ -261,3 +261,27 @@ fn network_policy_admits_other_sites_only_with_three_clusters() {
         assert!(!admits_any_address(&objects, &store, "probes"), "{overlay}");
     }
 }
+
+#[test]
+fn backup_names_an_existing_store_and_only_stores_have_its_secret() {
+    let overlays: [(&[&str], &str); 3] = [
+        (&[], "."),
+        (&["--overlay", "stretched", "--zones", "a", "b", "c"], "."),
+        (&["--overlay", "three-clusters"], "south"),
+    ];
+    for (options, cluster) in overlays {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().join("mail");
+        configure(&folder, &[options, &["--component", "backup"]].concat()).unwrap();
+        let mut objects = render(&folder.join(cluster)).unwrap();
+        let file = node_file(&mut objects, "store");
+        let (name, number) = text(&file["backup"]["stores"][0]).rsplit_once('-').unwrap();
+        let replicas = object(&mut objects, "StatefulSet", name)["spec"]["replicas"].as_u64().unwrap();
+        assert!(number.parse::<u64>().unwrap() < replicas, "{options:?}");
+        for workload in objects.iter().filter(|object| object["spec"]["template"].is_object()) {
+            let mut volumes = list(&workload["spec"]["template"]["spec"]["volumes"]);
+            let has_secret = volumes.any(|volume| volume["secret"]["secretName"] == "backup");
+            assert_eq!(has_secret, workload["kind"] == "StatefulSet", "{options:?}");
+        }
+    }
+}

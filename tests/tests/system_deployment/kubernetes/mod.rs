@@ -3,6 +3,7 @@
 //! A start of Kubernetes costs half a minute, so each test has several named steps.
 
 mod acceptance;
+mod backup;
 mod bootstrap;
 mod folder;
 mod gateways;

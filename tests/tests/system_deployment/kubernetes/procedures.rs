@@ -1,4 +1,4 @@
-//! The commands of the manual's page on Kubernetes, run as they are written.
+//! The commands of the manual's pages on Kubernetes, run as they are written.
 //!
 //! The drain of a machine is a step of the acceptance test, because it needs stores on different machines.
 
@@ -15,6 +15,7 @@ use securanet_tests::{
 };
 
 use super::{
+    backup,
     installation::{Installation, STORES},
     page::{PAGE, blocks, scripts},
 };
@@ -36,7 +37,7 @@ const STEPS: [(&str, Step); 12] = [
     ("Replace a volume", replace_two_volumes),
     ("Recover from the loss of most volumes", recover),
 ];
-const COMPONENTS: [&str; 5] = ["network-policy", "openshift", "single-machine", "smarthost", "source-ca"];
+const COMPONENTS: [&str; 6] = ["backup", "network-policy", "openshift", "single-machine", "smarthost", "source-ca"];
 /// What OpenShift's admission adds to a pod.
 const ASSIGNED_IDS: &str = "patches:
   - target: {kind: StatefulSet|Deployment}
@@ -50,7 +51,8 @@ const SITE: &str = "manifests/sites/main/kustomization.yaml";
 #[test]
 fn each_block_of_the_page_has_a_step() {
     let headings: BTreeSet<_> = blocks().into_iter().map(|(heading, _)| heading).collect();
-    let tested = STEPS.iter().map(|(heading, _)| *heading).chain(["Kubernetes", "Drain a machine"]);
+    let tested =
+        STEPS.iter().map(|(heading, _)| *heading).chain(["Kubernetes", "Drain a machine"]).chain(backup::HEADINGS);
     assert_eq!(headings, tested.collect());
 }
 
@@ -58,7 +60,12 @@ fn each_block_of_the_page_has_a_step() {
 fn procedures_of_the_manual_work_as_written() {
     kubernetes::run(|kubernetes| {
         let mail = configure(kubernetes)?;
+        // The backup runs during all steps, so it costs no rollout of its own.
+        let _s3 = kubernetes.step("the backup is set up", || backup::set_up(&mail))?;
         STEPS.iter().try_for_each(|(heading, step)| kubernetes.step(heading, || step(&mail)))?;
+        kubernetes.step("the backup is checked and pruned", || backup::check_and_prune(&mail))?;
+        kubernetes.step("the namespace is lost", || lose_namespace(&mail))?;
+        kubernetes.step("the backup is restored", || backup::restore(&mail))?;
         ensure!(mail.clusters_created() == 1);
         Ok(())
     });
@@ -95,7 +102,8 @@ fn create_secrets(mail: &Installation) -> anyhow::Result<()> {
 /// A gateway starts only if it can read the smarthost's password.
 fn create_secrets_of_components(mail: &Installation) -> anyhow::Result<()> {
     mail.kubernetes.shell("cd && echo secret > smarthost-password && cp certificate.pem ca.cer")?;
-    run(mail, "Components", "").map(drop)
+    run(mail, "Components", "")?;
+    backup::create_secret(mail)
 }
 
 fn start_too_late(mail: &Installation) -> anyhow::Result<()> {
@@ -255,4 +263,12 @@ fn recover(mail: &Installation) -> anyhow::Result<()> {
     ensure!(mail.namespace.pod(STORES[0])?.restarts == 0, "the store was restarted");
     mail.send()?;
     mail.check_mail()
+}
+
+/// Leaves a new namespace with only the Secrets, of which those for enrolment are new.
+fn lose_namespace(mail: &Installation) -> anyhow::Result<()> {
+    mail.namespace.stop()?;
+    kubernetes::kubectl(&["delete", "namespace", &mail.namespace.name])?;
+    create_secrets(mail)?;
+    create_secrets_of_components(mail)
 }

@@ -26,7 +26,7 @@ PACKAGE_PACKAGES := dpkg-dev binutils
 # The tree in which the package is installed, the engine that runs the image, and the tools of tests/rivals/kubernetes.
 SYSTEM_TEST_PACKAGES := $(PACKAGE_PACKAGES) debootstrap podman runc python3-venv skopeo
 
-.PHONY: help demo sites release test test-system bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth format-check lint lint-scripts docs build rocksdb build-deps test-deps system-test-deps
+.PHONY: help demo sites release test test-system bench bench-reading bench-authentication bench-filters bench-flood bench-contacts bench-sending bench-cluster bench-attacks bench-latency bench-sessions bench-growth bench-backup format-check lint lint-scripts docs build rocksdb build-deps test-deps system-test-deps
 
 help: ## Say what there is
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -112,6 +112,9 @@ bench-sessions: ## How long a session outlives its password, with 2,000 accounts
 
 bench-growth: ## What operations cost in a store with 1.5 million messages and in one with a tenth of them (takes ten minutes)
 	tests/bench/growth.sh
+
+bench-backup: ## What backups and restores cost, as ratios with their limits (takes five minutes)
+	tests/bench/backup.sh
 
 rocksdb: build-deps
 	@.ci/step "Find or compile RocksDB" .ci/rocksdb build "$(ROCKSDB_LIB_DIR)"

@@ -18,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -84,9 +85,10 @@ class Node(servers.Securanet):
         return sum(file.stat().st_size for file in self.destination.rglob("[!.]*") if file.is_file())
 
     def snapshots(self) -> int:
+        """The number of snapshots of the group that has the fewest."""
         (cluster,) = json.loads(self.command("backup", "list", "--json"))["clusters"]
         (chain,) = cluster["chains"]
-        return len(chain["snapshots"])
+        return min(Counter(snapshot["group"] for snapshot in chain["snapshots"]).values())
 
     def peak_bytes(self) -> int:
         """The highest resident memory since the start."""
@@ -217,7 +219,7 @@ class Bench:
         node.command("account", "add", target, given=node.password + "\n")
         calls = "trace=read,pread64,readv,preadv,preadv2"
         strace = ("strace", "-ff", "-y", "-s", "0", "-e", calls, "-o", str(self.base / "trace"))
-        node.command("backup", "restore", source, "--at", "latest", "--to", target, wrapper=strace)
+        node.command("backup", "restore", source, "--at", "latest", "--to", target, "--yes", wrapper=strace)
         node.check_count(["restored"], node.count(USERS[:1]))
         discard(node)
         read = re.compile(rf"^\w+\(\d+<{re.escape(str(node.destination))}/.* = (\d+)$", re.MULTILINE)

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic here is the failure")]
 
+#[path = "groups/backup.rs"]
+mod backup;
 #[path = "groups/deleted_mail.rs"]
 mod deleted_mail;
 mod support;

@@ -1,6 +1,7 @@
 //! The `securanet` binary: command line, configuration, start and stop of a node, and the [`manual`].
 
 mod api;
+mod backup;
 mod cli;
 mod cluster;
 mod config;

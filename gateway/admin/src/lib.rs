@@ -17,6 +17,7 @@
 
 mod accounts;
 mod aliases;
+mod backup;
 mod bans;
 mod compromise;
 mod contacts;
@@ -68,6 +69,7 @@ use std::{sync::Arc, time::Duration};
 use axum::Router;
 use securanet_gateway::{contacts::AddressBooks, model::queries, source::Sources, store::client::StoreClient};
 
+pub use backup::{BackupRun, BackupStatus, BackupWriter, Backups};
 pub use error::{ApiError, Problem};
 pub use gateways::{GatewayProfile, PublicService};
 pub use guard::Peer;

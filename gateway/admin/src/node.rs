@@ -1,8 +1,9 @@
 //! Data that only the node has: status, readiness, metrics and the scrub.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Json, extract::State, http::StatusCode};
+use futures::future::OptionFuture;
 use securanet_gateway::{
     model::{GroupId, ReplicaId, StoreError},
     store::BoxFuture,
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    Api, ApiError, GatewayProfile, Problem, compromise, sources,
+    Api, ApiError, Backups, GatewayProfile, Problem, compromise, sources,
     warnings::{Review, Status},
 };
 
@@ -36,6 +37,10 @@ pub trait Node: Send + Sync + 'static {
     /// The gateways that are connected to this store, by name; the error names one whose profile is invalid.
     fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
         Ok(BTreeMap::new())
+    }
+    /// The backups of the cluster; none if this node cannot reach them.
+    fn backups(&self) -> Option<Arc<dyn Backups>> {
+        None
     }
 }
 
@@ -215,11 +220,15 @@ pub struct Finding {
 pub(crate) async fn status(State(api): State<Api>) -> Result<Json<Status>, ApiError> {
     let of_sources =
         async { if api.sources.is_some() { sources::problems::all(&api.client).await } else { Vec::new() } };
-    let (status, of_sources, of_accounts, review) =
-        tokio::join!(api.node.status(), of_sources, compromise::problems(&api.client), Review::read(&api.client));
+    let backups = api.node.backups();
+    let backup = OptionFuture::from(backups.as_ref().map(|backups| backups.status()));
+    let of_accounts = compromise::problems(&api.client);
+    let (status, backup, of_sources, of_accounts, review) =
+        tokio::join!(api.node.status(), backup, of_sources, of_accounts, Review::read(&api.client));
     let mut status = status.map_err(ApiError::internal)?;
+    status.problems.extend(backup.iter().flat_map(|backup| backup.problems.clone()));
     status.problems.extend(of_sources.into_iter().chain(of_accounts));
-    Ok(Json(Status { node: status, review }))
+    Ok(Json(Status { node: status, review, backup }))
 }
 
 /// Liveness: 200 while the process runs.

@@ -12,7 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::{
-    NodeStatus,
+    BackupStatus, NodeStatus,
     deleted::usage::DeletedUsage,
     postmasters::{self, RoleAddress},
 };
@@ -31,6 +31,8 @@ pub(crate) struct Status {
     pub(crate) node: NodeStatus,
     #[serde(flatten)]
     pub(crate) review: Review,
+    /// The backups of the cluster.
+    pub(crate) backup: Option<BackupStatus>,
 }
 
 /// What the directory says about the settings.

@@ -58,6 +58,7 @@ use super::{
     service::{Opened, Registrar},
 };
 use crate::{
+    backup::service::BackupService,
     config::{Config, roles},
     status::report::Reporter,
     store::{
@@ -79,8 +80,8 @@ pub(crate) struct ClusterMember {
     member: Member,
     files: Files,
     address: SocketAddr,
-    node_list: Arc<NodeList>,
-    peers: Arc<LinkPeers>,
+    pub(crate) node_list: Arc<NodeList>,
+    pub(crate) peers: Arc<LinkPeers>,
     opened: Opened,
     old_copy: Arc<OldCopyCheck>,
     homes: Arc<Homes>,
@@ -331,6 +332,7 @@ impl ClusterMember {
         let may_replicate = move |request| old_copy.admit(is_store(request)?);
         let nodes = StoreService::routes(opened, node_list, admission, shutdown.clone())
             .add_service(InterceptedService::new(groups.replication().into_server(), may_replicate))
+            .add_service(BackupService::server(reporter.backup.clone()))
             .add_service(registrar.for_nodes());
         let joining = Some(Routes::new(registrar.for_strangers()));
         let groups = groups.clone();

@@ -4,7 +4,7 @@
 //! nodes. Each node keeps a copy of it on disk ([`node_list`]), so that it can reach the others before it can read group 0.
 //! Every store can sign node certificates with the key of the cluster's CA, which is stored in group 0 ([`joining::authority`]).
 
-mod call;
+pub(crate) mod call;
 pub(crate) mod follow;
 pub(crate) mod homes;
 pub(crate) mod joining;

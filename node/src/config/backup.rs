@@ -151,6 +151,11 @@ impl Backup {
         }
     }
 
+    /// The files that [`Self::key`] and [`Self::destination`] read.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.ca_file.iter().chain(&self.credentials_file).chain([&self.key_file])
+    }
+
     pub(crate) fn keep(&self) -> Duration {
         self.keep.map_or(30 * DAY, |period| period.0)
     }

@@ -19,6 +19,7 @@ use tokio::{
 };
 
 use crate::{
+    backup::survey::BackupSurvey,
     cluster::{
         follow::Follower,
         homes::Homes,
@@ -202,6 +203,7 @@ impl Backend {
                 hostname,
                 cluster: local.cluster.id,
                 survey: local.survey.clone(),
+                backups: local.backups.clone(),
                 stores: local.stores.clone(),
                 client: client.clone(),
                 groups: local.groups.clone(),
@@ -219,6 +221,7 @@ impl Backend {
                 contact: remote.contact.clone(),
                 node_list: remote.node_list.clone(),
                 peers: remote.peers.clone(),
+                backups: BackupSurvey::new(config, None, Some((remote.peers.clone(), remote.node_list.clone()))),
                 metrics,
                 routes,
                 shutdown: shutdown.clone(),
@@ -269,6 +272,7 @@ impl Backend {
     pub(crate) async fn stop(&self) {
         match self {
             Self::Local(local) => {
+                local.survey.reporter.backup.stop().await;
                 let stopped = local.groups.shutdown().await;
                 if let Some(member) = &local.member {
                     member.until_closed().await;

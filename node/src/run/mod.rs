@@ -141,6 +141,7 @@ fn describe_metrics() {
     securanet_raft::metric::describe();
     securanet_smtp::metric::describe();
     securanet_web::metric::describe();
+    crate::backup::metric::describe();
     report::describe();
     survey::describe();
     transit::describe();

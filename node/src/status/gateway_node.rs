@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     link::Identity,
     listener::connection::Shutdown,
@@ -16,9 +16,12 @@ use super::{
     leader_contact::LeaderContact,
     overview::{Overview, votes_of},
 };
-use crate::cluster::{
-    node_list::{LinkPeers, NodeList},
-    reports::{self, Reports},
+use crate::{
+    backup::survey::BackupSurvey,
+    cluster::{
+        node_list::{LinkPeers, NodeList},
+        reports::{self, Reports},
+    },
 };
 
 /// Time to wait for the node list, which needs a leader of the directory group.
@@ -38,6 +41,8 @@ pub(crate) struct GatewayNode {
     pub(crate) node_list: Arc<NodeList>,
     /// Connections for requests to single stores.
     pub(crate) peers: Arc<LinkPeers>,
+    /// The backups of all stores.
+    pub(crate) backups: Arc<BackupSurvey>,
     /// Its metrics.
     pub(crate) metrics: PrometheusHandle,
     /// The names of its delivery routes; none if it does not deliver.
@@ -122,6 +127,10 @@ impl Node for GatewayNode {
     fn hand_over(&self, _group: GroupId, _to: ReplicaId) -> BoxFuture<'_, Result<(), StoreError>> {
         let refused = "a gateway cannot be the leader of a group: send this to the store that is";
         Box::pin(async { Err(StoreError::Unavailable(refused.to_owned())) })
+    }
+
+    fn backups(&self) -> Option<Arc<dyn Backups>> {
+        Some(self.backups.clone())
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -19,6 +19,7 @@ use securanet_raft::{GroupStatus, Groups, MemberStatus};
 use tokio::time::timeout;
 
 use crate::{
+    backup::local::LocalBackup,
     cluster::{member::query_local, membership::OpenedDirectory},
     store::{disk::DiskWatch, store_service::Admission},
 };
@@ -41,6 +42,8 @@ pub(crate) struct Reporter {
     pub(crate) directory: OpenedDirectory,
     /// The requests of other nodes in progress, which show the connected gateways.
     pub(crate) admission: Arc<Admission>,
+    /// This store's backup, which has a report of its own.
+    pub(crate) backup: Arc<LocalBackup>,
 }
 
 /// Registers the descriptions of the metrics.
@@ -61,8 +64,13 @@ pub(crate) fn describe() {
 }
 
 impl Reporter {
-    pub(crate) fn new(groups: Groups, disk: Arc<DiskWatch>, directory: OpenedDirectory) -> Arc<Self> {
-        Arc::new(Self { groups, disk, directory, admission: Arc::default() })
+    pub(crate) fn new(
+        groups: Groups,
+        disk: Arc<DiskWatch>,
+        directory: OpenedDirectory,
+        backup: Arc<LocalBackup>,
+    ) -> Arc<Self> {
+        Arc::new(Self { groups, disk, directory, admission: Arc::default(), backup })
     }
 
     /// The current state, without requests to other nodes or a majority.

@@ -129,7 +129,8 @@ impl Probed for ProbedProcess {
     }
 
     fn metrics(&self) -> String {
-        self.metrics.render()
+        // The node updates some of them for each scrape.
+        self.startup.node().map_or_else(|_| self.metrics.render(), |node| node.metrics())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{GatewayProfile, Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{GroupId, ReplicaId, StoreError},
@@ -12,7 +12,10 @@ use securanet_gateway::{
 use securanet_raft::{Groups, Stores};
 
 use super::{gateway_profile, readiness::StoreReadiness, survey::Survey};
-use crate::store::{blob_maintenance::BlobMaintenance, disk::DiskWatch};
+use crate::{
+    backup::survey::BackupSurvey,
+    store::{blob_maintenance::BlobMaintenance, disk::DiskWatch},
+};
 
 /// This node, for the admin API.
 pub(crate) struct StoreNode {
@@ -22,6 +25,8 @@ pub(crate) struct StoreNode {
     pub(crate) cluster: [u8; 16],
     /// Collects the reports of all stores.
     pub(crate) survey: Survey,
+    /// The backups of all stores.
+    pub(crate) backups: Arc<BackupSurvey>,
     /// Its databases.
     pub(crate) stores: Stores,
     /// A client of its store.
@@ -96,6 +101,7 @@ impl Node for StoreNode {
     }
 
     fn metrics(&self) -> String {
+        self.backups.measure_own();
         self.metrics.render()
     }
 
@@ -111,6 +117,10 @@ impl Node for StoreNode {
 
     fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
         gateway_profile::received(&self.survey.reporter.admission)
+    }
+
+    fn backups(&self) -> Option<Arc<dyn Backups>> {
+        Some(self.backups.clone())
     }
 
     fn routes(&self) -> Option<Vec<String>> {

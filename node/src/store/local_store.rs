@@ -20,6 +20,10 @@ use tokio::{task::JoinSet, time::timeout};
 
 use super::{blob_maintenance::BlobMaintenance, damage, disk::DiskWatch, replicated_store::ReplicatedStore, transit};
 use crate::{
+    backup::{
+        local::{LocalBackup, log_hold},
+        survey::BackupSurvey,
+    },
     cluster::{
         joining::enrolment::secrets,
         leaving::short_lived,
@@ -58,6 +62,8 @@ pub(crate) struct LocalStore {
     pub(crate) cluster: Cluster,
     /// Collects the reports of all stores.
     pub(crate) survey: Survey,
+    /// The backups of all stores.
+    pub(crate) backups: Arc<BackupSurvey>,
     /// Whether it can serve.
     pub(crate) readiness: StoreReadiness,
     /// Its membership in a cluster; none for a single node.
@@ -92,8 +98,11 @@ impl LocalStore {
         let watched = disk.clone();
         settings.has_room = Arc::new(move || watched.accepting().is_ok());
         startup.reached(Step::Logs);
-        let groups = Groups::open(settings, &stores).await.map_err(|error| damage::explain(error, config))?;
-        let reporter = Reporter::new(groups.clone(), disk.clone(), directory);
+        let hold = log_hold(config);
+        let opened = Groups::open_with_hold(settings, &stores, hold.clone()).await;
+        let groups = opened.map_err(|error| damage::explain(error, config))?;
+        let backup = LocalBackup::new(config, &groups, hold);
+        let reporter = Reporter::new(groups.clone(), disk.clone(), directory, backup.clone());
         let cluster = match &member {
             Some(member) => {
                 startup.reached(Step::Directory);
@@ -105,14 +114,7 @@ impl LocalStore {
             }
         };
         startup.reached(Step::Listeners);
-        let intake = Intake::new(
-            stores.blobs.clone(),
-            ContentKeys::new(cluster.content_key),
-            IntakeSettings {
-                message_size_bytes_max: config.store.message_size_bytes_max,
-                memory_bytes_max: config.store.transit_memory_bytes_max,
-            },
-        );
+        let intake = intake(config, &stores, &cluster);
         tasks.spawn(transit::measure_until(intake.budget().clone(), shutdown.clone()));
         let store = ReplicatedStore::new(groups.clone(), intake, stores.blobs.clone(), disk.clone(), shutdown.clone());
         let blobs = BlobMaintenance::new(groups.clone(), &stores, ContentKeys::new(cluster.content_key));
@@ -128,10 +130,23 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
+        backup.start(data, &cluster, &stores.blobs, &disk);
+        let others = member.as_ref().map(|member| (member.peers.clone(), member.node_list.clone()));
+        let backups = BackupSurvey::new(config, Some(backup), others);
+        tasks.spawn(backups.clone().measure_until(shutdown.clone()));
         let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
         tracing::info!(shards, "store open");
-        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, readiness, member })
+        Ok(Self { store, groups, stores, disk, blobs, cluster, survey, backups, readiness, member })
     }
+}
+
+/// What receives the content of messages.
+fn intake(config: &Config, stores: &Stores, cluster: &Cluster) -> Arc<Intake> {
+    let settings = IntakeSettings {
+        message_size_bytes_max: config.store.message_size_bytes_max,
+        memory_bytes_max: config.store.transit_memory_bytes_max,
+    };
+    Intake::new(stores.blobs.clone(), ContentKeys::new(cluster.content_key), settings)
 }
 
 /// Adds enrolment secrets and deletes gateways without contact, until the node drains.

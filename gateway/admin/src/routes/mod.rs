@@ -13,9 +13,9 @@ use axum::{Router, middleware, routing::get};
 
 use self::operation::{Class, Operation, operation};
 use crate::{
-    Api, accounts, aliases, bans, compromise, contacts, deleted, deliveries, description, dkim, domains, enrolment,
-    error, explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes, passwords,
-    policies, postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
+    Api, accounts, aliases, backup, bans, compromise, contacts, deleted, deliveries, description, dkim, domains,
+    enrolment, error, explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes,
+    passwords, policies, postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
 };
 
 /// All operations. `Allow` lists the methods of a path in the order of their rows.
@@ -125,6 +125,9 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(deliveries::list, Timed),
     operation!(tls_reports::list, Timed),
     operation!(tls_reports::send, Timed),
+    operation!(backup::show, Timed),
+    operation!(backup::run, Timed),
+    operation!(backup::resume, Timed),
     operation!(scrub::show, Untimed),
     operation!(scrub::start, Untimed),
     operation!(node::status, Timed),

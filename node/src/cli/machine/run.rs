@@ -39,6 +39,10 @@ pub(crate) async fn run_node(Run { target, sink }: Run) -> anyhow::Result<()> {
 pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
     let config = Config::load(file)?;
     run::check(&config).with_context(|| file.display().to_string())?;
+    // Only a warning: the service runs this command before each start, and mail must flow without a backup too.
+    for obstacle in crate::backup::obstacles(&config) {
+        eprintln!("warning: no backup will be written: {obstacle}");
+    }
     println!("{}: configuration is valid; {} listeners", file.display(), config.listener.len());
     for Override { variable, key, value } in &config.overrides {
         println!("from the environment ({variable}): {key} = {value:?}");

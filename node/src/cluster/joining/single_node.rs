@@ -35,7 +35,7 @@ const FOLDER: &str = "before-join";
 /// Its name during the move.
 const MOVING: &str = "before-join.moving";
 /// What belongs to the single node, in the order of the move.
-const PARTS: [&str; 5] = ["state", "log", "log.synced", "blob", membership::FILE];
+const PARTS: [&str; 6] = ["state", "log", "log.synced", "blob", crate::backup::FOLDER, membership::FILE];
 /// Time to replay the log of a node that was killed, and then to close its databases.
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Domains that the notice names.

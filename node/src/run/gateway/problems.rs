@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use ipnet::IpNet;
-use securanet_admin::{GatewayProfile, Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
@@ -133,6 +133,10 @@ impl Node for WithGateway {
 
     fn gateways(&self) -> Result<BTreeMap<String, GatewayProfile>, String> {
         self.node.gateways()
+    }
+
+    fn backups(&self) -> Option<Arc<dyn Backups>> {
+        self.node.backups()
     }
 
     fn routes(&self) -> Option<Vec<String>> {

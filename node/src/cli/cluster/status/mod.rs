@@ -1,8 +1,9 @@
 //! `securanet status`: problems first, then the losses that the cluster survives, warnings, nodes, waiting mail,
-//! groups and postmasters.
+//! groups, backups and postmasters.
 //!
 //! It fits one screen of 100 columns; `--all` shows all columns.
 
+mod backup;
 mod postmasters;
 
 use securanet_gateway::clock;
@@ -91,6 +92,7 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
         lines.extend([String::new(), mail(groups, now_millis), String::new(), table(&columns, &shown).to_string()]);
     }
     lines.push(String::new());
+    lines.extend(backup::lines(&status["backup"], now_millis));
     let role_addresses = rows(&status["postmasters"]);
     lines.extend(if all { postmasters::each(role_addresses) } else { postmasters::summary(role_addresses) });
     lines.extend(deleted(&status["deleted"]));

@@ -1,0 +1,117 @@
+//! The groups of this store, as the writer's thread reads them.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use securanet_backup::writer::{Entry, Source, State};
+use securanet_blob::BlobStore;
+use securanet_gateway::{
+    clock,
+    model::{
+        BlobId, GroupId, StoreError, UnixMillis,
+        level::Level,
+        policy::{CLUSTER_PAUSED, Scope},
+        queries,
+        report::LogPosition,
+    },
+};
+use securanet_raft::{ArchivedEntry, Groups, HeldState, LogHold};
+use tokio::{runtime::Handle, sync::watch, time::timeout};
+
+use crate::{cluster::member::query_local_directory, store::disk::DiskWatch};
+
+/// Enough for an election. A group that needs longer is left to the next round, so that it delays no other.
+const GROUP_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The replicas of this store. Its methods block, and must not be called on a thread of the runtime.
+#[derive(Clone)]
+pub(super) struct Replicas {
+    pub(super) groups: Groups,
+    pub(super) hold: Arc<LogHold>,
+    pub(super) blobs: Arc<BlobStore>,
+    pub(super) disk: Arc<DiskWatch>,
+    pub(super) runtime: Handle,
+    /// True when the writer must stop.
+    pub(super) stopping: watch::Receiver<bool>,
+}
+
+/// The policy `cluster.paused` in the local replica: one row, without a request to another node.
+pub(super) async fn is_paused(groups: &Groups) -> Result<bool, StoreError> {
+    let policy = query_local_directory(groups, queries::policy(CLUSTER_PAUSED, Scope::Cluster)).await?;
+    Ok(policy.is_some_and(|(value, _)| value == "true"))
+}
+
+async fn in_time<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result<T, String> {
+    match timeout(GROUP_PATIENCE, read).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err("it has no leader, or this store's replica is behind".to_owned()),
+    }
+}
+
+impl Replicas {
+    /// Waits for the result, unless the writer must stop.
+    fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+        let mut stopping = self.stopping.clone();
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                result = work => Ok(result),
+                _ = stopping.wait_for(|is_stopping| *is_stopping) => Err("this store stops".to_owned()),
+            }
+        })
+    }
+}
+
+impl Source for Replicas {
+    fn now(&self) -> UnixMillis {
+        clock::now()
+    }
+
+    fn groups(&self) -> Vec<GroupId> {
+        self.groups.ids().collect()
+    }
+
+    fn level(&self) -> Level {
+        self.groups.levels().highest()
+    }
+
+    fn is_paused(&self) -> Result<bool, String> {
+        self.wait(in_time(is_paused(&self.groups)))?
+    }
+
+    fn has_room(&self) -> bool {
+        self.disk.accepting().is_ok()
+    }
+
+    fn catch_up(&self, groups: &[GroupId]) -> Vec<Result<u64, String>> {
+        let all = join_all(groups.iter().map(|group| in_time(self.groups.current_index(*group))));
+        self.wait(all).unwrap_or_else(|why| vec![Err(why); groups.len()])
+    }
+
+    fn entries(&self, group: GroupId, after: LogPosition, last: u64) -> Result<Option<Vec<Entry>>, String> {
+        let entries = self.groups.entries_after(group, after, last).map_err(|error| error.to_string())?;
+        let entry = |ArchivedEntry { position, proposal, blobs }| Entry { position, proposal, blobs };
+        Ok(entries.map(|entries| entries.into_iter().map(entry).collect()))
+    }
+
+    fn state(&self, group: GroupId) -> Result<State, String> {
+        let HeldState { view, space, position } = self.groups.hold_state(group).map_err(|error| error.to_string())?;
+        Ok(State { view, space, position })
+    }
+
+    fn keep_log(&self, group: GroupId, after: Option<u64>) {
+        self.hold.keep(group, after);
+    }
+
+    fn blobs(&self) -> &Arc<BlobStore> {
+        &self.blobs
+    }
+
+    fn fetch(&self, group: GroupId, blob: BlobId) -> Result<bool, String> {
+        match self.wait(self.groups.fetch(group, &[blob]))? {
+            Ok(()) => Ok(true),
+            Err(StoreError::Damaged(_)) => Ok(false),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}

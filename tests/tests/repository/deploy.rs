@@ -34,6 +34,7 @@ fn alerts_and_panels_use_existing_metrics() -> anyhow::Result<()> {
         ("prometheus/outbound.rules.yaml", outbound),
         ("grafana/outbound.json", outbound),
         ("prometheus/cluster.rules.yaml", cluster),
+        ("prometheus/backup.rules.yaml", cluster),
         ("grafana/cluster.json", cluster),
         ("prometheus/nodes.rules.yaml", nodes),
         ("prometheus/gateways.rules.yaml", gateways),

@@ -1,7 +1,8 @@
 //! Makes the alerts fire in a real Prometheus by breaking real nodes. Faults that take minutes need `SECURANET_LONG_TESTS=1`.
 //!
 //! `SecuranetGroupStopped` and `SecuranetOutboundTaskDied` report bugs, and no fault from outside is known to cause them.
-//! The alerts about the clients of gateways, and about a site without gateway, are only tested with `promtool`.
+//! The alerts about the clients of gateways, about a site without gateway, and most about backups are only tested with
+//! `promtool`.
 
 use std::{
     env, fs,
@@ -144,6 +145,9 @@ fn alerts_of_a_queue_without_workers_fire() -> anyhow::Result<()> {
         prometheus.fires(&["QueueDeep"], || fill(84))?;
         leases_expire()?;
     }
+    prometheus.fires(&["BackupFailing"], || {
+        reconfigure(&sites, &prometheus, "a", "[backup]\nstores = [\"a\"]\nurl = \"unmounted\"\n")
+    })?;
     prometheus.fires(&["DiskBelowReserve"], || {
         reconfigure(&sites, &prometheus, "a", "[store]\ndisk_reserve_bytes = 1_000_000_000_000_000\n")
     })

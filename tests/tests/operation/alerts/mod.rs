@@ -1,6 +1,7 @@
 //! Checks each alert rule in `deploy/prometheus` with Prometheus' own `promtool`: it fires when its metric is bad, not before,
 //! and stops when the metric is good again. Each alert also names a section of the manual that exists.
 
+mod backup;
 mod gateways;
 mod live;
 mod sites;
@@ -11,7 +12,7 @@ use anyhow::{Context, ensure};
 use securanet_tests::test_network::unpack;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const RULES: [&str; 4] = ["cluster", "gateways", "nodes", "outbound"];
+const RULES: [&str; 5] = ["backup", "cluster", "gateways", "nodes", "outbound"];
 /// Each phase is longer than any `for` and any range of a rule together.
 const PHASE_MINUTES: u32 = 100;
 
@@ -48,7 +49,7 @@ impl Phase {
 type Series = (&'static str, Phase, Phase);
 
 fn cases() -> Vec<(&'static str, Vec<Series>)> {
-    store_cases().into_iter().chain(gateways::cases()).collect()
+    store_cases().into_iter().chain(gateways::cases()).chain(backup::cases()).collect()
 }
 
 fn store_cases() -> Vec<(&'static str, Vec<Series>)> {

@@ -45,6 +45,7 @@ use securanet_model::{
 };
 
 pub use crate::{
+    account::inventory,
     admission::{Admission, admit, delivery_rows},
     fanin::has_delivery,
     keys::Space,

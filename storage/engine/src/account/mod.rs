@@ -31,6 +31,7 @@ mod expunge;
 mod flags;
 mod info;
 mod instances;
+pub mod inventory;
 mod junk;
 mod keywords;
 mod mailboxes;

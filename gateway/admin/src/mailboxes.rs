@@ -20,6 +20,8 @@ use crate::{
 /// A mailbox.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MailboxView {
+    /// Id in its account, which it keeps when it is renamed.
+    id: u32,
     /// Name.
     name: String,
     /// Special use, for example `\Sent`.
@@ -41,6 +43,7 @@ pub(crate) struct MailboxView {
 impl From<MailboxInfo> for MailboxView {
     fn from(info: MailboxInfo) -> Self {
         Self {
+            id: info.id.get(),
             name: info.name.to_string(),
             special_use: info.special_use.map(|special| special.attribute()),
             messages: info.messages,

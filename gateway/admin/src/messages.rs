@@ -71,6 +71,8 @@ pub(crate) struct MailboxQuery {
 pub(crate) struct MessageView {
     /// UID.
     uid: u32,
+    /// Id of the message in its account, which it keeps when it is moved or copied.
+    email_id: u64,
     /// Size in bytes.
     size_bytes: u64,
     /// IMAP INTERNALDATE in milliseconds since 1970.
@@ -86,6 +88,7 @@ impl From<Message> for MessageView {
         let names = system.map(|(_, name)| (*name).to_owned());
         Self {
             uid: message.state.uid.get(),
+            email_id: message.state.email.get(),
             size_bytes: message.size_bytes,
             internal_date_unix_millis: message.internal_date.get(),
             flags: names.chain(flags.keywords().iter().map(|keyword| keyword.as_str().to_owned())).collect(),

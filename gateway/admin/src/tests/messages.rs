@@ -182,7 +182,8 @@ async fn messages_are_listed_after_a_uid_until_the_list_is_empty() {
     let api = api(store());
     let (_, rows) = api.get(&format!("{MESSAGES}?mailbox=inbox")).await;
     let first = json!({
-        "uid": 1, "size_bytes": 30, "internal_date_unix_millis": 1000, "flags": ["\\Flagged", "\\Seen", "$Work"],
+        "uid": 1, "email_id": 1, "size_bytes": 30,
+        "internal_date_unix_millis": 1000, "flags": ["\\Flagged", "\\Seen", "$Work"],
     });
     assert_eq!(rows[0], first);
     for (after, expected) in [(0, 2), (1, 1), (2, 0), (u32::MAX, 0)] {
@@ -209,7 +210,7 @@ async fn mailboxes_are_listed_created_renamed_deleted_and_subscribed() {
     let path = "/v1/accounts/ann@example.org/mailboxes";
     let (_, rows) = api.get(path).await;
     let shown = json!([{
-        "name": "INBOX", "special_use": null, "messages": 2, "unseen": 1, "size_bytes": 77,
+        "id": 4, "name": "INBOX", "special_use": null, "messages": 2, "unseen": 1, "size_bytes": 77,
         "uid_validity": 1, "uid_next": 3, "subscribed": true,
     }]);
     assert_eq!(rows, shown);

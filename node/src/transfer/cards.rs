@@ -17,7 +17,7 @@ use crate::{
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Bytes of cards in one request.
-const BATCH_BYTES: usize = 512 * 1024;
+pub(super) const BATCH_BYTES: usize = 512 * 1024;
 
 /// The encoding of a file.
 #[derive(Clone, Copy, Debug)]

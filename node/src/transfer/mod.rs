@@ -17,6 +17,7 @@ pub(crate) mod local;
 mod maildir;
 mod mbox;
 pub(crate) mod prefix;
+pub(crate) mod restore;
 mod state;
 mod summary;
 mod target;
@@ -30,7 +31,8 @@ use crate::api::AdminApi;
 /// Limits the output; the total is printed too.
 const PROBLEMS_SHOWN_MAX: usize = 20;
 
-fn progress(total: u64, what: &str) -> anyhow::Result<ProgressBar> {
+/// A bar for a number of messages on standard error, if that is a terminal.
+pub(crate) fn progress(total: u64, what: &str) -> anyhow::Result<ProgressBar> {
     let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {per_sec} {eta} left")?;
     Ok(ProgressBar::new(total).with_style(style).with_message(what.to_owned()))
 }

@@ -1,0 +1,213 @@
+//! Finds the account of an address in the directory group's snapshot, and opens the snapshot of its shard.
+
+use std::path::Path;
+
+use anyhow::{Context, anyhow, bail};
+use indicatif::ProgressBar;
+use securanet_backup::read::{Cluster, SnapshotView};
+use securanet_engine::inventory::{Absent, Inventory, Message};
+use securanet_gateway::{
+    contacts::SETTINGS_BOOK,
+    mail::name,
+    model::{Address, GroupId, Query, UnixMillis, contacts::Book, directory::Account, queries},
+};
+
+use super::Origin;
+use crate::{config::backup::Backup, moment};
+
+/// An account in a snapshot.
+pub(super) struct Snapshot {
+    cluster: Cluster,
+    /// The snapshot of its shard.
+    pub(super) view: SnapshotView,
+    /// When the directory group's snapshot was taken.
+    pub(super) directory_time: UnixMillis,
+    pub(super) account: Account,
+    /// When it was removed.
+    pub(super) removed: Option<UnixMillis>,
+    /// The other accounts that have had the address.
+    others: Vec<Lifetime>,
+}
+
+/// An account that has had the address.
+#[derive(Clone, Copy, Debug)]
+struct Lifetime {
+    id: u64,
+    created: UnixMillis,
+    removed: Option<UnixMillis>,
+}
+
+impl Snapshot {
+    /// Bytes that are read advance the bar.
+    pub(super) fn open(node_file: &Path, origin: &Origin, bar: &ProgressBar) -> anyhow::Result<Self> {
+        let typed = origin.address.trim_start_matches('\u{feff}').trim();
+        // Earlier releases stored addresses as they were typed.
+        let forms: Vec<Address> = Address::parse(typed).into_iter().chain(name::new_address(typed)).collect();
+        if forms.is_empty() {
+            Address::parse(typed).with_context(|| format!("{typed:?} is not an address"))?;
+        }
+        let cluster = origin.backups.cluster(&Backup::load(node_file)?, bar)?;
+        let directory = cluster.snapshot(GroupId::DIRECTORY, origin.time())?;
+        let mut accounts = accounts(&directory, &forms)?;
+        if accounts.is_empty() {
+            let time = moment::format(directory.time());
+            bail!("the snapshot of {time} has no account {typed}{}", advice(&cluster, &directory));
+        }
+        let lifetime = |(account, removed): &(Account, Option<UnixMillis>)| Lifetime {
+            id: account.id.get(),
+            created: account.created,
+            removed: *removed,
+        };
+        let mut others: Vec<Lifetime> = accounts.iter().map(lifetime).collect();
+        let chosen = choose(&others, origin.time(), origin.account_id)
+            .with_context(|| format!("choose the account of {typed} with --account-id: {}", describe(&others)))?;
+        others.remove(chosen);
+        let (account, removed) = accounts.remove(chosen);
+        let view = cluster.snapshot(account.group, origin.time())?;
+        Ok(Self { directory_time: directory.time(), cluster, view, account, removed, others })
+    }
+
+    /// The mailboxes, messages and contacts.
+    pub(super) fn inventory(&self) -> anyhow::Result<Inventory<'_>> {
+        Inventory::open(&self.view, self.view.space(), self.account.id)?.map_err(|absent| {
+            let cause = match absent {
+                Absent::Unknown => "it was created, moved or purged at about that time",
+                Absent::Purging => "it was being purged",
+            };
+            let time = moment::format(self.view.time());
+            let advice = advice(&self.cluster, &self.view);
+            anyhow!("the snapshot of {time} lacks the mail of {}: {cause}{advice}", self.account.address)
+        })
+    }
+
+    /// Says what is read, and what it cannot contain.
+    pub(super) fn description(&self, time: Option<UnixMillis>) -> Vec<String> {
+        let taken = moment::format(self.view.time());
+        let Account { address, id, created, group, .. } = &self.account;
+        let removed = self.removed.map(|time| format!(", removed {}", moment::format(time))).unwrap_or_default();
+        let chain = self.view.chain().name();
+        let mut lines = vec![format!("{address} (account {id}{removed}) in the snapshot of {taken}, chain {chain}")];
+        match time.filter(|time| *time <= self.view.time()) {
+            None => lines.push(format!("this is the newest snapshot: mail that arrived after {taken} is not included")),
+            Some(time) => {
+                let asked = moment::format(time);
+                lines.push(format!("present: the messages that the account had at {asked}, also those deleted since"));
+                if time < *created {
+                    lines.push(format!("the account was created later, at {}", moment::format(*created)));
+                } else if earlier(&self.cluster, *group, self.view.time()).is_none() {
+                    lines.push("this is the oldest snapshot: mail that was purged before it is not included".into());
+                }
+            }
+        }
+        if !self.others.is_empty() {
+            lines.push(format!("other accounts with this address, for --account-id: {}", describe(&self.others)));
+        }
+        lines
+    }
+}
+
+/// Calls `each` with all messages, ascending by id.
+pub(super) fn for_messages(
+    inventory: &Inventory<'_>,
+    mut each: impl FnMut(&Message) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut after = None;
+    loop {
+        let page = inventory.messages(after)?;
+        let Some(last) = page.last() else { return Ok(()) };
+        after = Some(last.email);
+        page.iter().try_for_each(&mut each)?;
+    }
+}
+
+/// The address books that clients see.
+pub(super) fn books(inventory: &Inventory<'_>) -> anyhow::Result<Vec<Book>> {
+    let mut books = inventory.books()?;
+    books.retain(|book| book.name != SETTINGS_BOOK);
+    Ok(books)
+}
+
+/// The removed accounts with one of these addresses, with the times of their removal; then the one that has it now.
+fn accounts(directory: &SnapshotView, forms: &[Address]) -> anyhow::Result<Vec<(Account, Option<UnixMillis>)>> {
+    let answer = |query: Query| securanet_engine::answer(directory, directory.space(), &query);
+    let mut found = Vec::new();
+    let mut after = None;
+    loop {
+        let typed = queries::removed_accounts(after);
+        let page = (typed.unpack)(answer(typed.query)?)?;
+        let Some(last) = page.last() else { break };
+        after = Some(last.account.id);
+        let named = page.into_iter().filter(|removed| forms.contains(&removed.account.address));
+        found.extend(named.map(|removed| (removed.account, Some(removed.removed))));
+    }
+    for address in forms {
+        let typed = queries::account_by_address(address.clone());
+        if let Some(account) = (typed.unpack)(answer(Query::Directory(typed.query))?)? {
+            // During its recovery an account has both records.
+            found.retain(|(other, _)| other.id != account.id);
+            found.push((account, None));
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// The position of the account that is meant. A removed account comes before an older one that got its address as an alias.
+fn choose(accounts: &[Lifetime], time: Option<UnixMillis>, id: Option<u64>) -> Option<usize> {
+    if let Some(id) = id {
+        return accounts.iter().position(|account| account.id == id);
+    }
+    let existed = |account: &Lifetime| match time {
+        Some(time) => account.created <= time && account.removed.is_none_or(|removed| time <= removed),
+        None => account.removed.is_none(),
+    };
+    accounts.iter().position(existed).or((accounts.len() == 1).then_some(0))
+}
+
+fn describe(accounts: &[Lifetime]) -> String {
+    let one = |account: &Lifetime| {
+        let end = account.removed.map(|time| format!(", removed {}", moment::format(time))).unwrap_or_default();
+        format!("{} (created {}{end})", account.id, moment::format(account.created))
+    };
+    accounts.iter().map(one).collect::<Vec<_>>().join(", ")
+}
+
+/// The time of a group's last snapshot before this time.
+fn earlier(cluster: &Cluster, group: GroupId, time: UnixMillis) -> Option<UnixMillis> {
+    let periods = cluster.chains.iter().flat_map(|chain| chain.periods()).filter(|period| period.group == group);
+    periods.flat_map(|period| &period.snapshots).map(|mark| mark.time).filter(|other| *other < time).max()
+}
+
+fn advice(cluster: &Cluster, view: &SnapshotView) -> String {
+    match earlier(cluster, view.space().group, view.time()) {
+        Some(time) => format!("; try another time, such as the snapshot before it: --at {}", moment::format(time)),
+        None => "; the backup has no earlier snapshot".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn account_that_existed_at_the_time_is_chosen() {
+        let account = |id, created, removed: Option<u64>| Lifetime {
+            id,
+            created: UnixMillis::new(created),
+            removed: removed.map(UnixMillis::new),
+        };
+        let all = [account(1, 10, Some(20)), account(2, 30, Some(40)), account(3, 50, None)];
+        for (count, time, id, expected) in [
+            (3, None, None, Some(2)),
+            (3, Some(15), None, Some(0)),
+            (3, Some(35), None, Some(1)),
+            (3, Some(25), None, None),
+            (3, Some(15), Some(2), Some(1)),
+            (3, None, Some(4), None),
+            (2, None, None, None),
+            (1, None, None, Some(0)),
+        ] {
+            assert_eq!(choose(&all[..count], time.map(UnixMillis::new), id), expected, "{count} {time:?} {id:?}");
+        }
+    }
+}

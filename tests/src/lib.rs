@@ -5,8 +5,8 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "everything here is a test: a panic is its failure")]
 
 pub mod attacks;
-pub mod backups;
 pub mod backup_site;
+pub mod backups;
 pub mod cluster;
 pub mod contacts;
 pub mod container;

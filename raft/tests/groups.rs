@@ -222,10 +222,14 @@ impl Reachability for Names {
 
 /// Runs a complete pass over all blobs.
 fn collect(groups: &Groups, blobs: &BlobStore) -> u64 {
+    collect_at(groups, blobs, now())
+}
+
+fn collect_at(groups: &Groups, blobs: &BlobStore, time: UnixMillis) -> u64 {
     assert!(groups.replayed(), "nothing is collected before");
     let (mut collector, names, mut deleted) = (Collector::new(100), Names(groups.clone()), 0);
     loop {
-        let collected = collector.step(blobs, &names, now()).unwrap();
+        let collected = collector.step(blobs, &names, time).unwrap();
         deleted += collected.blobs;
         if collected.pass_ended {
             return deleted;

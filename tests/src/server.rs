@@ -362,7 +362,7 @@ impl Server {
     /// # Errors
     /// When the server has not started.
     pub fn api(&self) -> anyhow::Result<Api> {
-        let token = fs::read_to_string(self.folder.path().join("data/admin-token"))?;
+        let token = fs::read_to_string(self.addresses_file().with_file_name("admin-token"))?;
         Ok(Api::at(self.address("admin"), &token, START_PATIENCE))
     }
 

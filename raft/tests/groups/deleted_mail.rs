@@ -27,14 +27,16 @@ async fn blob_of_deleted_mail_is_collected_after_its_expiry() {
         }
     };
     timeout(Duration::from_secs(20), unpinned).await.expect("the log no longer names the blob");
-    assert_eq!(collect(&groups, &stores.blobs), 0, "the deleted message names it");
+    // After the grace period, which began with the delivery.
+    let tomorrow = now().plus_millis(86_400_000);
+    assert_eq!(collect_at(&groups, &stores.blobs, tomorrow), 0, "the deleted message names it");
 
     let terms = Terms { keep_millis: 1000, bytes_max: None, quota_bytes: None };
     let due = queries::deleted_due(account(7).id, terms, now().plus_millis(60_000));
     let (answer, _) = groups.query(GroupId::new(1), due.query, Freshness::Now).await.unwrap();
     let purge = DeletedCommand::Purge { account: account(7).id, emails: (due.unpack)(answer).unwrap() };
     run(&groups, execute(1, 2, vec![Command::Deleted(purge)])).await.unwrap();
-    assert_eq!(collect(&groups, &stores.blobs), 1);
+    assert_eq!(collect_at(&groups, &stores.blobs, tomorrow), 1);
     assert!(!stores.blobs.contains(blob(1)).unwrap());
     groups.shutdown().await.unwrap();
 }

@@ -7,7 +7,7 @@
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::{
     model::{
-        Address, DomainName,
+        Address, DomainName, Freshness,
         account::{AccountCommand, AccountRefusal, AccountReply},
         directory::{Account, AccountStatus, DirectoryCommand, DirectoryRefusal, DirectoryReply, Quota, Verifiers},
         queries,
@@ -224,7 +224,7 @@ pub(crate) async fn create(
 }
 
 /// Updates an account that an interrupted request left without mailboxes to the values of this request. Returns the
-/// refusal if the existing account has mailboxes or is suspended.
+/// refusal if the existing account has mailboxes, even hidden ones, or is suspended.
 async fn complete_interrupted(
     api: &Api,
     refusal: DirectoryRefusal,
@@ -234,6 +234,13 @@ async fn complete_interrupted(
     let there = api.client.read_account(location(&account), queries::quota()).await?;
     if there != Err(AccountRefusal::NoAccount) || account.status != AccountStatus::Active {
         return Err(refusal.into());
+    }
+    // After an interrupted removal or recovery, `Provision` would show the old mail to the holder of the new password.
+    if api.client.supports_deleted_mail(account.group)
+        && api.client.read_group(account.group, queries::retired_account(account.id), Freshness::Now).await?.is_some()
+    {
+        return Err(ApiError::conflict(format!("{address} exists already, and its removal or recovery has not ended"))
+            .remedy("run `securanet account remove`; then add a new account, or recover the old one"));
     }
     let update = DirectoryCommand::UpdateAccount {
         account: account.id,

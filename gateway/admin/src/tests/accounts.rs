@@ -89,6 +89,20 @@ async fn interrupted_creation_is_completed_by_the_same_request() {
 }
 
 #[tokio::test]
+async fn creation_does_not_take_over_the_mail_of_an_interrupted_removal() {
+    use securanet_gateway::model::deleted::DeletedCommand;
+    let store = FakeStore::new().replying(exists).answering(no_mailboxes);
+    let (shard, provision) = provision();
+    let remove = Command::Account(AccountRef { id: ann().id, epoch: ann().epoch }, AccountCommand::Remove);
+    let replies = store.0.apply(shard, vec![Command::Deleted(DeletedCommand::Start), provision, remove]);
+    assert!(!replies.iter().any(Reply::is_refusal), "{replies:?}");
+    let api = api(store);
+    let (status, error, _) = problem(&api.json(Method::POST, NEW, new_account()).await);
+    assert!(status == 409 && error.contains("its removal or recovery has not ended"), "{error}");
+    assert_eq!(api.commands().len(), 1, "it gets neither the password nor its mailboxes");
+}
+
+#[tokio::test]
 async fn existing_account_is_not_overwritten() {
     let store = FakeStore::new().replying(exists);
     let api = api(store);

@@ -143,7 +143,9 @@ impl<'a> Session<'a> {
         let now = Instant::now();
         if self.ldap.store.is_paused(Freshness::Within(DIRECTORY_LAG_MILLIS)).await.map_err(store_fault)? {
             // Without a mirror, the end of the pause starts a full run.
-            self.mirror = None;
+            if self.mirror.take().is_some() {
+                tracing::info!(source = %self.servers.source.name, "synchronisation paused by the policy cluster.paused");
+            }
             self.next_poll = now + POLL_PERIOD;
             return Ok(());
         }

@@ -288,3 +288,21 @@ fn large_group_is_read_in_pages_and_ranges() {
         Ok(())
     });
 }
+
+#[test]
+fn change_during_a_pause_arrives_after_it() {
+    with_directories(|| {
+        let controller = Directory::controller()?;
+        let server = single(&controller, Options::default(), &[])?;
+        server.command("source sync corp")?;
+        server.command("policy set cluster.paused true")?;
+        let refused = server.command("source sync corp").err().context("a run was accepted during the pause")?;
+        ensure!(refused.to_string().contains("backup resume"), "{refused}");
+        let partner = format!("CN=Partner 1,OU=Contacts,{COMPANY}");
+        controller.set(&partner, &[("proxyAddresses", "SMTP:partner1@remote.example|smtp:later@corp.example")])?;
+        wait("the gateway pauses", || Ok(server.log().contains("synchronisation paused")))?;
+        ensure!(rcpt(&server, "later@corp.example")?.starts_with("550"));
+        server.command("policy set cluster.paused false")?;
+        await_address(&server, "later@corp.example")
+    });
+}

@@ -10,7 +10,7 @@ use std::{
 
 use securanet_tests::{
     dialogue::Dialogue,
-    server::{Options, Server, binary, run},
+    server::{Options, Server, address, binary, run},
     wall_clock::WallClock,
 };
 
@@ -247,6 +247,15 @@ fn standalone_node_keeps_its_mail_as_first_node_of_a_cluster() {
     imap.imap_ok("SELECT INBOX").unwrap();
     let large = String::from_utf8(imap.fetch_message(2).unwrap()).unwrap();
     assert_eq!(large.matches("a line to be found again").count(), 700, "the blob is on this node too");
+
+    // The stores that have joined keep deleted mail as well, without the node that began to keep it.
+    for command in ["UID STORE 2 +FLAGS (\\Deleted)", "EXPUNGE"] {
+        imap.imap_ok(command).unwrap();
+    }
+    assert_eq!(subjects(&b), ["m-1", "m-4"]);
+    b.command(&format!("deleted recover {}", address("ann"))).unwrap();
+    imap.imap_ok("SELECT INBOX").unwrap();
+    assert_eq!(imap.fetch_message(4).unwrap(), large.as_bytes());
 }
 
 #[test]

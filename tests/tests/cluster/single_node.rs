@@ -33,6 +33,13 @@ fn node_without_accounts_joins_and_keeps_its_old_data_in_a_folder() {
     assert!(refused.contains("contains the mail of a single node (accounts)"), "{refused}");
     assert!(with_account.folder().join("data/state").exists());
 
+    let alone = Server::start(&["bob"]).unwrap();
+    let mut imap = Dialogue::imap(alone.address("imap"), "bob").unwrap();
+    assert!(imap.append("INBOX", b"Subject: kept\r\n\r\ntext\r\n").unwrap().starts_with("OK"));
+    alone.command(&format!("account remove {} --yes", address("bob"))).unwrap();
+    let refused = member_with_data_of(alone).command(&join).unwrap_err().to_string();
+    assert!(refused.contains("(removed accounts)") && refused.contains("deleted purge"), "{refused}");
+
     let alone = Server::start(&[]).unwrap();
     assert_no_upgrade_is_logged(&alone);
     alone.command("domain add old.example").unwrap();

@@ -10,6 +10,7 @@ use clap::Args;
 use hyper::Method;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use securanet_admin::{BackupRun, BackupStatus};
+use securanet_backup::writer::NOT_READ_BACK;
 use securanet_gateway::mail::visible::visible;
 
 use crate::{
@@ -102,7 +103,7 @@ fn stage(run: &BackupRun, full: bool, status: &BackupStatus) -> Stage {
     } else if status.is_paused {
         Stage::Failing("backups are paused; end the pause with `securanet backup resume`".to_owned())
     } else {
-        writer.error.clone().map_or(Stage::Working, Stage::Failing)
+        writer.error.clone().filter(|error| !error.starts_with(NOT_READ_BACK)).map_or(Stage::Working, Stage::Failing)
     }
 }
 
@@ -143,6 +144,7 @@ mod tests {
             (BackupWriter { damage: Some("packs/1".to_owned()), ..pending() }, false, Stage::Working),
             (failing(Some(4999)), false, Stage::Failing("no route".to_owned())),
             (failing(Some(5000)), false, Stage::Done),
+            (BackupWriter { error: Some(format!("{NOT_READ_BACK}: denied")), ..pending() }, true, Stage::Working),
         ] {
             let status = BackupStatus { writers: vec![writer], ..BackupStatus::default() };
             assert_eq!(stage(&run, full, &status), expected, "{status:?}");

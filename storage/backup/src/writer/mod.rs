@@ -30,6 +30,9 @@ pub use self::{
 };
 use crate::destination::Protection;
 
+/// The start of [`Status::error`] if backups are written, and only the check of older packs fails.
+pub const NOT_READ_BACK: &str = "it is written, but cannot be read back";
+
 /// What a writer writes, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
@@ -68,7 +71,7 @@ pub struct Status {
     pub lost_blobs: u64,
     /// Damage that was found in the destination, until a new chain is complete.
     pub damage: Option<String>,
-    /// Why the last round failed, for all groups or for one.
+    /// Why the last round failed, for all groups or for one; else see [`NOT_READ_BACK`].
     pub error: Option<String>,
     /// How the destination protects objects; none until it was asked.
     pub protection: Option<Protection>,

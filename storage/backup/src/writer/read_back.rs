@@ -33,10 +33,8 @@ pub(super) fn step(uplink: &Uplink, chain: &mut ChainState, now: UnixMillis) -> 
     };
     let start = Instant::now();
     let repository = Repository::new(uplink.destination.clone(), uplink.key.clone());
-    // If the destination refuses reads, the next attempt is on the next day.
-    let bytes_left = std::mem::take(&mut progress.bytes_left);
     check_pack(&repository, &chain.name.pack(pack), size_bytes)?;
     progress.after = Some(pack);
-    progress.bytes_left = bytes_left.saturating_sub(size_bytes);
+    progress.bytes_left = progress.bytes_left.saturating_sub(size_bytes);
     uplink.pace(start, size_bytes).map(|()| true)
 }

@@ -6,7 +6,7 @@ use securanet_kv::KeyValue;
 use securanet_model::{GroupId, UnixMillis};
 
 use super::{
-    Control, Settings, Source, Status,
+    Control, NOT_READ_BACK, Settings, Source, Status,
     ledger::{Ledger, Saved},
     packs::Uplink,
     read_back,
@@ -35,8 +35,8 @@ pub struct Writer {
     checked: Option<UnixMillis>,
     protection: Option<Protection>,
     error: Option<BackupError>,
-    /// Why the last attempt to read a pack back failed.
-    read_error: Option<BackupError>,
+    /// When and why the last attempt to read a pack back failed.
+    read_error: Option<(UnixMillis, BackupError)>,
     is_paused: bool,
 }
 
@@ -183,17 +183,21 @@ impl Writer {
     /// Reads a pack of the newest chain again; false if none is due.
     fn read_back_step(&mut self, session: &mut Session) -> Result<bool, BackupError> {
         let Some(chain) = session.saved.chains.last_mut() else { return Ok(false) };
-        match read_back::step(&self.uplink, chain, self.source.now()) {
-            Ok(false) => return Ok(false),
-            Ok(true) => self.read_error = None,
+        let now = self.source.now();
+        if self.read_error.as_ref().is_some_and(|(failed, _)| !is_over(*failed, CHECK_MILLIS, now)) {
+            return Ok(false);
+        }
+        self.read_error = None;
+        match read_back::step(&self.uplink, chain, now) {
+            Ok(has_read) => return Ok(has_read),
             Err(error) if error.is_in_object() => {
                 tracing::error!(%error, "backup damaged, beginning a new chain; check the destination");
                 chain.is_damaged = true;
                 session.saved.damage = Some(error.to_string());
             }
             Err(error @ BackupError::Destination(_)) => {
-                tracing::warn!(%error, "backup not read back, retrying in a day");
-                self.read_error = Some(error);
+                tracing::warn!(%error, "backup not read back, retrying in an hour");
+                self.read_error = Some((now, error));
             }
             Err(error) => return Err(error),
         }
@@ -218,6 +222,7 @@ impl Writer {
         let confirmed = saved.unsent.as_ref().map(|_| self.uplink.control.status().restorable_until);
         let until = |group: &GroupId| saved.chains.iter().filter_map(|chain| chain.until(*group)).max();
         let waiting = groups.iter().filter(|group| newest.is_none_or(|chain| !chain.covers(**group))).count();
+        let read_error = self.read_error.as_ref().map(|(_, error)| format!("{NOT_READ_BACK}: {error}"));
         self.uplink.control.publish(Status {
             restorable_until: confirmed.unwrap_or_else(|| groups.iter().map(until).min().flatten()),
             chain_started: saved.chains.first().map(|chain| chain.started),
@@ -230,7 +235,7 @@ impl Writer {
             stored_bytes: saved.chains.iter().map(|chain| chain.stored_bytes).sum(),
             lost_blobs: newest.map_or(0, |chain| chain.lost_blobs.values().sum()),
             damage: saved.damage.clone(),
-            error: self.error.as_ref().or(self.read_error.as_ref()).map(BackupError::to_string),
+            error: self.error.as_ref().map(BackupError::to_string).or(read_error),
             protection: self.protection.clone(),
             is_paused: self.is_paused,
         });

@@ -18,6 +18,8 @@ pub(crate) struct Faults {
     /// Whether those are executed, and only their response is lost.
     pub(crate) loses_response: bool,
     pub(crate) has_failed: bool,
+    /// Whether packs cannot be read.
+    pub(crate) hides_packs: bool,
 }
 
 pub(crate) struct Faulty {
@@ -67,6 +69,9 @@ impl Destination for Faulty {
     }
 
     fn read(&self, object: &Object, range: Range<u64>) -> Result<Bytes, BackupError> {
+        if self.faults.lock().hides_packs && object.name.contains("/packs/") {
+            return Err(BackupError::Destination("access denied".to_owned()));
+        }
         self.call(|directory| directory.read(object, range))
     }
 

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use securanet_backup::{BackupError, BackupKey, read::Moment};
+use securanet_backup::{BackupError, BackupKey, read::Moment, writer::NOT_READ_BACK};
 use securanet_kv::{Direction, Durability, KeyRange, KeyValue, Read, WriteBatch, memory::MemoryStore};
 
 use crate::{
@@ -181,4 +181,16 @@ fn second_snapshot_stores_only_the_changes() {
     assert_eq!(replay(&world.cluster().chains[0]).compared, 3);
     let added_bytes = world.status().stored_bytes - first_bytes;
     assert!(first_bytes > 2_000_000 && added_bytes < first_bytes / 8, "{added_bytes} after {first_bytes}");
+}
+
+#[test]
+fn failed_read_back_is_named_as_such_and_repeated_after_an_hour() {
+    let mut world = World::running();
+    world.destination.faults.lock().hides_packs = true;
+    world.store.advance(DAY.as_millis() as u64);
+    world.pass(30);
+    assert_eq!(world.status().error, Some(format!("{NOT_READ_BACK}: access denied")));
+    world.destination.faults.lock().hides_packs = false;
+    world.store.advance(3_600_000);
+    world.check_latest();
 }

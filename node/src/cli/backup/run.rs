@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::Args;
 use hyper::Method;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
-use securanet_admin::{BackupRun, BackupStatus};
+use securanet_admin::{BackupRun, BackupStatus, BackupWriter};
 use securanet_backup::writer::NOT_READ_BACK;
 use securanet_gateway::mail::visible::visible;
 
@@ -70,7 +70,7 @@ async fn wait(api: &AdminApi, runs: &[BackupRun], full: bool, bar: &ProgressBar)
             let stage = stage(run, full, &status);
             is_done &= stage == Stage::Done;
             let writer = status.writers.iter().find(|writer| writer.store == run.store);
-            let stored = writer.map(|writer| (writer.restorable_until_unix_millis, writer.groups_waiting));
+            let stored = writer.map(|writer| progress(run, writer));
             match stage {
                 Stage::Failing(why) if last.1 == stored => {
                     if last.0.elapsed() > FAULT_PATIENCE {
@@ -89,6 +89,11 @@ async fn wait(api: &AdminApi, runs: &[BackupRun], full: bool, bar: &ProgressBar)
         bar.tick();
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// What changes while a run advances. Later times do not count: the old chain stores them while the new one is stuck.
+fn progress(run: &BackupRun, writer: &BackupWriter) -> (Option<u64>, u32) {
+    (writer.restorable_until_unix_millis.min(Some(run.until_unix_millis)), writer.groups_waiting)
 }
 
 fn stage(run: &BackupRun, full: bool, status: &BackupStatus) -> Stage {
@@ -121,9 +126,17 @@ pub(super) async fn resume(node_file: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use securanet_admin::BackupWriter;
-
     use super::*;
+
+    #[test]
+    fn times_after_that_of_the_run_are_no_progress() {
+        let run = BackupRun { store: "a".to_owned(), until_unix_millis: 5000 };
+        let at = |until| {
+            progress(&run, &BackupWriter { restorable_until_unix_millis: Some(until), ..BackupWriter::default() })
+        };
+        assert_ne!(at(4000), at(5000));
+        assert_eq!(at(5000), at(6000));
+    }
 
     #[test]
     fn run_is_done_when_its_time_is_restorable_from_a_whole_chain() {

@@ -43,6 +43,11 @@ impl Rounds {
         self.want(self.last.unwrap_or(now).plus_millis(millis(pause)).minus_millis(CLOCK_MARGIN_MILLIS));
     }
 
+    /// Makes a round due this long after a failed one has ended. Snapshots advance in between.
+    pub(super) fn retry(&mut self, pause: Duration, ended: UnixMillis) {
+        self.want(ended.plus_millis(millis(pause)).minus_millis(CLOCK_MARGIN_MILLIS));
+    }
+
     /// Notes a round that has started at this time.
     pub(super) fn begin(&mut self, now: UnixMillis) {
         self.last = Some(now);

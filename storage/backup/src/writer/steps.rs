@@ -153,6 +153,9 @@ impl Writer {
         if wait.is_zero() {
             self.rounds.begin(now);
             let round = session.round(&*self.source, &self.settings, now)?;
+            if round.error.is_some() {
+                self.rounds.retry(self.retry_pause(), self.source.now());
+            }
             self.note(round.error);
             if round.is_behind {
                 self.rounds.hurry();

@@ -194,3 +194,18 @@ fn failed_read_back_is_named_as_such_and_repeated_after_an_hour() {
     world.store.advance(3_600_000);
     world.check_latest();
 }
+
+#[test]
+fn group_that_fails_in_a_requested_round_is_retried_before_the_interval() {
+    let mut world = World::new();
+    world.settings.interval = Duration::from_secs(60);
+    world.pass(10);
+    world.store.set_unreachable(Some(FIRST));
+    let now = world.now();
+    let until = world.writer().control().request(false, now).unwrap();
+    world.pass(5);
+    assert!(world.status().error.is_some());
+    world.store.set_unreachable(None);
+    world.pass(10);
+    assert!(world.status().restorable_until >= Some(until) && world.status().error.is_none());
+}

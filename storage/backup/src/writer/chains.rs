@@ -26,6 +26,8 @@ pub(super) struct ChainState {
     pub(super) ended: Vec<Period>,
     /// The period of each group whose log is being written; it has no snapshot at first.
     pub(super) open: BTreeMap<GroupId, Period>,
+    /// By group: the time that its last complete round has covered. After the clock was set back, the period claims more.
+    pub(super) read_until: BTreeMap<GroupId, UnixMillis>,
     /// By group: lost blobs in the last snapshot and in the log since.
     pub(super) lost_blobs: BTreeMap<GroupId, u64>,
     pub(super) stored_bytes: u64,
@@ -54,6 +56,7 @@ impl ChainState {
             last_manifest: None,
             ended: Vec::new(),
             open: BTreeMap::new(),
+            read_until: BTreeMap::new(),
             lost_blobs: BTreeMap::new(),
             stored_bytes: 0,
             read_back: ReadBack { granted: started, bytes_left: 0, after: None },
@@ -88,7 +91,7 @@ impl ChainState {
     /// The newest restorable time of a group.
     pub(super) fn until(&self, group: GroupId) -> Option<UnixMillis> {
         let periods = self.ended.iter().filter(|period| period.group == group).chain(self.open.get(&group));
-        periods.filter_map(|period| Some(period.times()?.1)).max()
+        periods.filter_map(|period| Some(period.times()?.1)).max().min(self.read_until.get(&group).copied())
     }
 
     /// The time of the last snapshot in a group's open period.

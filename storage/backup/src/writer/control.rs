@@ -62,6 +62,8 @@ impl Control {
             shared.requests.full = Some(now);
             shared.status.is_full_pending = true;
         }
+        // The clock may have been set back since the writer's last step.
+        shared.status.restorable_until = shared.status.restorable_until.filter(|until| *until <= now);
         let until = now.plus_millis(ACKNOWLEDGED_MILLIS);
         shared.requests.until = shared.requests.until.max(Some(until));
         self.changed.notify_all();

@@ -145,7 +145,11 @@ impl Session {
                 }
             };
             match end {
-                End::Complete => period.until = period.until.max(time.minus_millis(CLOCK_MARGIN_MILLIS)),
+                End::Complete => {
+                    let until = time.minus_millis(CLOCK_MARGIN_MILLIS);
+                    period.until = period.until.max(until);
+                    chain.read_until.insert(group, until);
+                }
                 End::Limit => round.is_behind = true,
                 End::Gap => drop(gaps.insert(group)),
                 End::Failed(error) => round.error = round.error.take().or(Some(error)),

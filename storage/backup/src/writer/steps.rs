@@ -225,9 +225,11 @@ impl Writer {
         let confirmed = saved.unsent.as_ref().map(|_| self.uplink.control.status().restorable_until);
         let until = |group: &GroupId| saved.chains.iter().filter_map(|chain| chain.until(*group)).max();
         let waiting = groups.iter().filter(|group| newest.is_none_or(|chain| !chain.covers(**group))).count();
+        let restorable_until = confirmed.unwrap_or_else(|| groups.iter().map(until).min().flatten());
         let read_error = self.read_error.as_ref().map(|(_, error)| format!("{NOT_READ_BACK}: {error}"));
         self.uplink.control.publish(Status {
-            restorable_until: confirmed.unwrap_or_else(|| groups.iter().map(until).min().flatten()),
+            // A later time is from before the clock was set back, and says nothing about the mail since.
+            restorable_until: restorable_until.filter(|until| *until <= now),
             chain_started: saved.chains.first().map(|chain| chain.started),
             is_full_pending: self.full.is_some() || newest.is_none_or(|chain| !chain.is_complete),
             is_chain_overdue: saved

@@ -92,6 +92,10 @@ impl Store {
         shared.now = shared.now.plus_millis(millis);
     }
 
+    pub(crate) fn set_clock(&self, now: UnixMillis) {
+        self.shared.lock().now = now;
+    }
+
     pub(crate) fn set_unreachable(&self, group: Option<GroupId>) {
         self.shared.lock().unreachable = group;
     }

@@ -209,3 +209,20 @@ fn group_that_fails_in_a_requested_round_is_retried_before_the_interval() {
     world.pass(10);
     assert!(world.status().restorable_until >= Some(until) && world.status().error.is_none());
 }
+
+#[test]
+fn clock_that_was_ahead_confirms_no_later_request() {
+    let mut world = World::running();
+    let now = world.now();
+    world.store.advance(600_000);
+    world.pass(10);
+    world.store.set_clock(now);
+    world.destination.faults.lock().failing = 0..u64::MAX;
+    let until = world.writer().control().request(false, now).unwrap();
+    assert!(world.status().restorable_until < Some(until));
+    world.pass(10);
+    assert!(world.status().restorable_until < Some(until));
+    world.destination.faults.lock().failing = 0..0;
+    world.pass(20);
+    assert!(world.status().restorable_until.is_some_and(|found| until <= found && found < world.now()));
+}

@@ -18,6 +18,8 @@ use crate::{
 
 const MAGIC: [u8; 3] = *b"SNB";
 const VERSION: u8 = 1;
+/// How [`BackupError::Newer`] begins to describe another version in a header, which is not authenticated.
+pub(crate) const OTHER_FORMAT: &str = "format";
 const SALT_BYTES: usize = 32;
 /// Bytes before the first frame.
 pub(crate) const HEADER_BYTES: usize = MAGIC.len() + 1 + ID_BYTES + SALT_BYTES;
@@ -124,7 +126,7 @@ impl Cipher {
         };
         let (id, salt) = rest.split_at(ID_BYTES);
         if version != VERSION {
-            return Err(BackupError::Newer { object: name.to_owned(), what: format!("format {version}") });
+            return Err(BackupError::Newer { object: name.to_owned(), what: format!("{OTHER_FORMAT} {version}") });
         }
         if id != key.id_bytes() {
             return Err(BackupError::WrongKey { object: name.to_owned(), found: hex(id), own: key.id() });

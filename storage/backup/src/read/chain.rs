@@ -15,7 +15,7 @@ use crate::{
     format::{
         manifest::{Manifest, Period, Snapshot, SnapshotMark},
         names::{ChainName, PackId},
-        object::{Cipher, HEADER_BYTES},
+        object::{Cipher, HEADER_BYTES, OTHER_FORMAT},
     },
 };
 
@@ -59,10 +59,11 @@ impl Chain {
             match read_first(repository, *number, objects) {
                 Ok((head, _)) => {
                     let repository = repository.clone();
+                    let skipped = skipped.into_iter().map(as_damage).collect();
                     return Ok(Ok(Self { name, repository, manifests, head, skipped, packs: Mutex::default() }));
                 }
                 // Earlier manifests would give an older state than the operator expects.
-                Err(error @ BackupError::Newer { .. }) => return Ok(Err(Unreadable { name, error: Some(error) })),
+                Err(error) if is_proven_newer(&error) => return Ok(Err(Unreadable { name, error: Some(error) })),
                 Err(error) if error.is_in_object() => skipped.push(error),
                 Err(error) => return Err(error),
             }
@@ -142,6 +143,11 @@ impl Chain {
         let cipher = Cipher::of(&self.repository.key, &object.name, &header).map_err(as_damage)?;
         Ok(self.packs.lock().entry(id).or_insert(Arc::new((object, cipher))).clone())
     }
+}
+
+/// Whether the key has authenticated what a newer release wrote. A header can be written without the key.
+fn is_proven_newer(error: &BackupError) -> bool {
+    matches!(error, BackupError::Newer { what, .. } if !what.starts_with(OTHER_FORMAT))
 }
 
 /// The objects of a readable chain have its key and its format, so another header is damage.

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use securanet_backup::read::Moment;
+use securanet_backup::{BackupError, read::Moment};
 use securanet_kv::{Direction, KeyRange, Read};
 use securanet_model::{
     Command,
@@ -119,4 +119,21 @@ fn view_of_a_snapshot_equals_the_state_and_reads_little() {
             }
         }
     }
+}
+
+#[test]
+fn other_version_in_a_header_closes_a_chain_only_if_no_manifest_is_readable() {
+    let world = World::running();
+    let mut manifests = world.files(world.cluster().chains[0].name(), "manifests");
+    manifests.sort();
+    let change_version = |path: &std::path::PathBuf| {
+        let mut bytes = fs::read(path).unwrap();
+        bytes[3] = 3;
+        fs::write(path, bytes).unwrap();
+    };
+    change_version(manifests.last().unwrap());
+    assert!(matches!(world.cluster().chains[0].skipped(), [BackupError::Damaged { .. }]));
+    assert!(world.restore(Moment::Latest).1.lost_blobs.is_empty());
+    manifests.iter().for_each(change_version);
+    assert!(matches!(world.repository().cluster(None), Err(BackupError::Newer { .. })));
 }

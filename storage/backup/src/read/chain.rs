@@ -13,7 +13,7 @@ use crate::{
     BackupError,
     destination::Object,
     format::{
-        manifest::{Manifest, Period, Snapshot, SnapshotMark},
+        manifest::{LogPart, Manifest, Period, Snapshot, SnapshotMark},
         names::{ChainName, PackId},
         object::{Cipher, HEADER_BYTES, OTHER_FORMAT},
     },
@@ -28,7 +28,26 @@ pub struct Chain {
     pub(crate) head: Manifest,
     skipped: Vec<BackupError>,
     packs: Mutex<HashMap<PackId, Arc<(Object, Cipher)>>>,
+    logs: Mutex<KeptLogs>,
 }
+
+/// What a replay needs of a manifest.
+pub(super) struct Logs {
+    pub(super) parts: Vec<LogPart>,
+    /// The hash of the previous manifest's object, and that of its own.
+    pub(super) previous: Option<[u8; 32]>,
+    pub(super) hash: [u8; 32],
+}
+
+/// All groups need the same manifests, whose size also grows with the groups.
+#[derive(Default)]
+struct KeptLogs {
+    by_number: HashMap<u64, Arc<Logs>>,
+    bytes: usize,
+}
+
+/// Enough for a day of 256 busy shards. Further manifests are read for each group.
+const KEPT_BYTES_MAX: usize = 64 << 20;
 
 /// Damage at the end of a chain is skipped up to this many manifests, which a wrong key would make all of them.
 const SKIPPED_MAX: usize = 100;
@@ -60,7 +79,15 @@ impl Chain {
                 Ok((head, _)) => {
                     let repository = repository.clone();
                     let skipped = skipped.into_iter().map(as_damage).collect();
-                    return Ok(Ok(Self { name, repository, manifests, head, skipped, packs: Mutex::default() }));
+                    return Ok(Ok(Self {
+                        name,
+                        repository,
+                        manifests,
+                        head,
+                        skipped,
+                        packs: Mutex::default(),
+                        logs: Mutex::default(),
+                    }));
                 }
                 // Earlier manifests would give an older state than the operator expects.
                 Err(error) if is_proven_newer(&error) => return Ok(Err(Unreadable { name, error: Some(error) })),
@@ -113,6 +140,24 @@ impl Chain {
     pub(crate) fn manifest(&self, number: u64) -> Result<(Manifest, [u8; 32]), BackupError> {
         let missing = || BackupError::damaged(&format!("{}*", self.name.manifest_prefix(number)), "it is missing");
         read_first(&self.repository, number, self.manifests.get(&number).ok_or_else(missing)?)
+    }
+
+    /// The log parts of a manifest.
+    pub(super) fn logs(&self, number: u64) -> Result<Arc<Logs>, BackupError> {
+        if let Some(known) = self.logs.lock().by_number.get(&number) {
+            return Ok(known.clone());
+        }
+        let (manifest, hash) = self.manifest(number)?;
+        let logs = Arc::new(Logs { parts: manifest.logs, previous: manifest.previous, hash });
+        let size = |part: &LogPart| {
+            size_of::<LogPart>() + size_of_val(part.entries.as_slice()) + size_of_val(part.blobs.as_slice())
+        };
+        let mut kept = self.logs.lock();
+        if kept.bytes < KEPT_BYTES_MAX {
+            kept.bytes += size_of::<Logs>() + logs.parts.iter().map(size).sum::<usize>();
+            kept.by_number.insert(number, logs.clone());
+        }
+        Ok(logs)
     }
 
     /// The name of a manifest, for messages.

@@ -171,17 +171,17 @@ impl Replay {
     fn read_manifests(&mut self) {
         let chain = &self.view.chain;
         let numbers: Vec<u64> = self.manifests.by_ref().take(MANIFESTS_AHEAD as usize).collect();
-        for read in parallel::map(&numbers, |number| chain.manifest(*number)) {
+        for (number, read) in numbers.iter().zip(parallel::map(&numbers, |number| chain.logs(*number))) {
             match read {
-                Ok((manifest, _)) if self.previous.is_some() && manifest.previous != self.previous => {
-                    let name = chain.manifest_name(manifest.number);
+                Ok(logs) if self.previous.is_some() && logs.previous != self.previous => {
+                    let name = chain.manifest_name(*number);
                     self.parts.push_back(Err(BackupError::damaged(&name, "it does not follow the manifest before it")));
                 }
-                Ok((manifest, hash)) => {
-                    self.previous = Some(hash);
+                Ok(logs) => {
+                    self.previous = Some(logs.hash);
                     let is_needed =
-                        |part: &LogPart| part.group == self.view.space().group && part.last > self.position.index;
-                    self.parts.extend(manifest.logs.into_iter().filter(is_needed).map(Ok));
+                        |part: &&LogPart| part.group == self.view.space().group && part.last > self.position.index;
+                    self.parts.extend(logs.parts.iter().filter(is_needed).cloned().map(Ok));
                 }
                 Err(error) => self.parts.push_back(Err(error)),
             }

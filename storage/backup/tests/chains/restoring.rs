@@ -8,8 +8,13 @@ use std::{
     },
 };
 
-use securanet_backup::{BackupError, read::Moment};
-use securanet_kv::{Direction, KeyRange, Read};
+use securanet_backup::{
+    BackupError,
+    read::{Moment, Repository},
+    restore::restore,
+};
+use securanet_blob::BlobStore;
+use securanet_kv::{Direction, KeyRange, KeyValue, Read, memory::MemoryStore};
 use securanet_model::{
     Command,
     delivery::{DeliveryKey, QueueCommand},
@@ -17,7 +22,7 @@ use securanet_model::{
 
 use crate::{
     store::{FIRST, SECOND, rows, space},
-    world::{World, replay},
+    world::{DAY, World, replay},
 };
 
 #[test]
@@ -136,4 +141,21 @@ fn other_version_in_a_header_closes_a_chain_only_if_no_manifest_is_readable() {
     assert!(world.restore(Moment::Latest).1.lost_blobs.is_empty());
     manifests.iter().for_each(change_version);
     assert!(matches!(world.repository().cluster(None), Err(BackupError::Newer { .. })));
+}
+
+#[test]
+fn restore_reads_a_manifest_once_for_all_groups() {
+    let mut world = World::new();
+    world.settings.snapshot_every = DAY;
+    world.pass(1000);
+    world.work(5);
+    world.pass(20);
+    let repository = Repository::new(world.destination.clone(), world.key.clone());
+    let plan = repository.cluster(None).unwrap().plan(Moment::Latest).unwrap();
+    let state: Arc<dyn KeyValue> = Arc::new(MemoryStore::new());
+    let blobs = BlobStore::new(Arc::new(MemoryStore::new()));
+    world.destination.faults.lock().calls = 0;
+    restore(&plan, &state, &blobs, world.now(), &|_| {}).unwrap();
+    let calls = world.destination.faults.lock().calls;
+    assert!((100..150).contains(&calls), "{calls} calls for about 100 manifests");
 }

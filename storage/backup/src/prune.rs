@@ -47,10 +47,8 @@ pub fn decide(repository: &Repository, keep: Duration, now: UnixMillis) -> Resul
     let mut decisions = Vec::new();
     for cluster in repository.clusters()? {
         let readable = cluster.chains.iter().map(|chain| (chain.name(), last_of(&cluster, chain.name())));
-        let is_covered = !cluster.restorable().is_empty();
-        let is_replaced = |name: &ChainName| is_covered && cluster.chains.iter().any(|chain| chain.name().id > name.id);
         let unreadable = cluster.unreadable.iter().map(|chain| {
-            (&chain.name, (chain.error.is_some() && !is_replaced(&chain.name)).then_some(Stays::Unreadable))
+            (&chain.name, (chain.error.is_some() && !is_replaced(&cluster, &chain.name)).then_some(Stays::Unreadable))
         });
         for (name, stays) in readable.chain(unreadable) {
             let objects = objects(repository, name)?;
@@ -65,6 +63,13 @@ pub fn decide(repository: &Repository, keep: Duration, now: UnixMillis) -> Resul
         decision.stays = Some(Stays::Recent);
     }
     Ok(decisions)
+}
+
+/// Whether newer readable chains cover all groups.
+fn is_replaced(cluster: &Cluster, name: &ChainName) -> bool {
+    (0..=cluster.shards()).map(GroupId::new).all(|group| {
+        cluster.periods(group).any(|(chain, period)| chain.name().id > name.id && period.times().is_some())
+    })
 }
 
 /// A group for which no other chain is newer.

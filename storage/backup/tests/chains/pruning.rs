@@ -22,7 +22,7 @@ fn date(world: &World, chain: &ChainName, day: u32) {
 }
 
 /// The decisions on day 1000 with a retention of 30 days, for chains that were last written on these days.
-fn decisions(world: &World, days: [u32; 2]) -> Vec<Option<Stays>> {
+fn decisions<const N: usize>(world: &World, days: [u32; N]) -> Vec<Option<Stays>> {
     let cluster = world.cluster();
     let readable = cluster.chains.iter().map(|chain| chain.name());
     for (chain, day) in readable.chain(cluster.unreadable.iter().map(|chain| &chain.name)).zip(days) {
@@ -65,4 +65,18 @@ fn unreadable_chain_expires_only_behind_a_readable_one() {
     assert_eq!(decisions(&world, [1000, 500]), [Some(Stays::Recent), None]);
     world.key = old;
     assert_eq!(decisions(&world, [1000, 500]), [Some(Stays::Recent), Some(Stays::Unreadable)]);
+}
+
+#[test]
+fn unreadable_chain_stays_while_the_newer_one_lacks_a_group() {
+    let mut world = World::running();
+    let old = std::mem::replace(&mut world.key, BackupKey::generate().unwrap());
+    world.restart();
+    world.work(30);
+    world.key = old;
+    world.restart();
+    world.store.set_unreachable(Some(SECOND));
+    world.work(30);
+    let expected = [Some(Stays::LastOf(SECOND)), Some(Stays::Recent), Some(Stays::Unreadable)];
+    assert_eq!(decisions(&world, [500, 1000, 600]), expected);
 }

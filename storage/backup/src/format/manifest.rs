@@ -231,6 +231,12 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn appended_field_is_ignored() {
+        let longer = record::encode(&(sample(), vec![GroupId::new(3)]));
+        assert_eq!(Manifest::decode("m", &longer), Ok(sample()));
+    }
+
+    #[test]
     fn newer_level_is_refused_before_the_rest_is_read() {
         let newer = record::encode(&Level::new(Level::NEWEST.get() + 1));
         assert!(matches!(Manifest::decode("m", &newer), Err(BackupError::Newer { .. })));

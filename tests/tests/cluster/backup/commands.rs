@@ -158,14 +158,20 @@ fn check_other_key_and_release_are_refused(site: &BackupSite, chain: &Path) {
     }
     fs::write(&key_file, key).unwrap();
 
-    let manifests = files(&chain.join("manifests"));
-    let newest = manifests.iter().filter(|path| !name(path).starts_with('.')).max().unwrap();
-    let content = fs::read(newest).unwrap();
-    fs::write(newest, [&b"SNB\x02"[..], &content[4..]].concat()).unwrap();
+    let mut manifests = files(&chain.join("manifests"));
+    manifests.retain(|path| !name(path).starts_with('.'));
+    let set_version = |path: &Path, version: u8| {
+        let mut content = fs::read(path).unwrap();
+        content[3] = version;
+        fs::write(path, content).unwrap();
+    };
+    set_version(manifests.iter().max().unwrap(), 2);
+    assert_has(&site.fails("verify").unwrap(), "its header was changed");
+    manifests.iter().for_each(|path| set_version(path, 2));
     for command in ["list", "verify"] {
         assert_has(&site.fails(command).unwrap(), "newer release");
     }
-    fs::write(newest, content).unwrap();
+    manifests.iter().for_each(|path| set_version(path, 1));
 }
 
 fn check_prune(site: &BackupSite, old: &Path, new: &Path) {

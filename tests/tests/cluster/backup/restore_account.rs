@@ -249,9 +249,14 @@ fn purged_account_is_restored_into_another_with_its_contacts() -> anyhow::Result
     put("bob", "dora.vcf", &contacts::card("dora", "Dora", ""))?;
     put("ann", "other.vcf", &edited)?;
     server.command(&format!("account remove {} --yes", address("bob")))?;
+    for alias in ["bob", "sales"] {
+        server.command(&format!("alias add {} {}", address(alias), address("ann")))?;
+    }
     let at = Timestamp::now();
     let listing = backed_up.listing("bob", at)?;
     ensure!(listing["removed_unix_millis"].is_u64() && listing["address_books"][0]["cards"] == 2, "{listing}");
+    backed_up.refuses("sales", at, &[], "only an alias of")?;
+    server.command(&format!("alias remove {}", address("bob")))?;
     server.command(&format!("deleted purge {} --yes", address("bob")))?;
 
     let ann = address("ann");

@@ -16,7 +16,7 @@ use super::repository::{Selection, parse_moment};
 /// An account in a backup.
 #[derive(Debug, Args)]
 struct Origin {
-    /// An address of the account, which may have been removed.
+    /// The main address of the account, which may have been removed.
     address: String,
     /// The time, such as 3d or 2027-01-05T09:00:00Z. The first snapshot after it is read; `latest` is the newest one.
     #[arg(long, value_name = "TIME", default_value = "latest", value_parser = parse_moment)]

@@ -49,9 +49,12 @@ impl Snapshot {
         let cluster = origin.backups.cluster(&Backup::load(node_file)?, bar)?;
         let directory = cluster.snapshot(GroupId::DIRECTORY, origin.time())?;
         let mut accounts = accounts(&directory, &forms)?;
+        // The address of an employee who has left is often an alias of another one, whose mail is not meant.
+        let owner = accounts.pop_if(|(account, _)| !forms.contains(&account.address));
         if accounts.is_empty() {
             let time = moment::format(directory.time());
-            bail!("the snapshot of {time} has no account {typed}{}", advice(&cluster, &directory));
+            let alias = owner.map(|(account, _)| format!(", only an alias of {}", account.address)).unwrap_or_default();
+            bail!("the snapshot of {time} has no account {typed}{alias}{}", advice(&cluster, &directory));
         }
         let lifetime = |(account, removed): &(Account, Option<UnixMillis>)| Lifetime {
             id: account.id.get(),
@@ -152,7 +155,7 @@ fn accounts(directory: &SnapshotView, forms: &[Address]) -> anyhow::Result<Vec<(
     Ok(found)
 }
 
-/// The position of the account that is meant. A removed account comes before an older one that got its address as an alias.
+/// The position of the account that is meant.
 fn choose(accounts: &[Lifetime], time: Option<UnixMillis>, id: Option<u64>) -> Option<usize> {
     if let Some(id) = id {
         return accounts.iter().position(|account| account.id == id);
@@ -181,7 +184,7 @@ fn earlier(cluster: &Cluster, group: GroupId, time: UnixMillis) -> Option<UnixMi
 fn advice(cluster: &Cluster, view: &SnapshotView) -> String {
     match earlier(cluster, view.space().group, view.time()) {
         Some(time) => format!("; try another time, such as the snapshot before it: --at {}", moment::format(time)),
-        None => "; the backup has no earlier snapshot".to_owned(),
+        None => "; the backup has no earlier snapshot, so try a later time".to_owned(),
     }
 }
 

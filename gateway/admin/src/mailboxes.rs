@@ -2,7 +2,7 @@
 
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::model::{
-    MailboxName,
+    MailboxName, SpecialUse,
     account::{AccountCommand, AccountReply, MailboxInfo},
     directory::Account,
     queries,
@@ -64,6 +64,23 @@ pub(crate) struct NewName {
     name: String,
 }
 
+/// A mailbox to create.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewMailbox {
+    /// Name, with levels separated by `/`.
+    name: String,
+    /// Special use, for example `\Sent`; no other mailbox may have it.
+    special_use: Option<String>,
+}
+
+fn parse_special_use(text: &str) -> Result<SpecialUse, ApiError> {
+    SpecialUse::ALL.into_iter().find(|one| one.attribute().eq_ignore_ascii_case(text.trim())).ok_or_else(|| {
+        let known = SpecialUse::ALL.map(SpecialUse::attribute).join(", ");
+        ApiError::unprocessable(format!("{text:?} is not a special use: use one of {known}"))
+    })
+}
+
 /// The mailbox with this name.
 pub(crate) async fn by_name(api: &Api, account: &Account, name: &str) -> Result<MailboxInfo, ApiError> {
     let info =
@@ -89,17 +106,18 @@ pub(crate) async fn list(
 
 /// Creates a mailbox and its missing parents.
 #[utoipa::path(post, path = "/v1/accounts/{address}/mailboxes", params(("address" = String, Path)),
-    request_body = NewName,
+    request_body = NewMailbox,
     responses((status = 201), (status = 404, body = Problem), (status = 409, body = Problem),
         (status = 422, body = Problem)))]
 pub(crate) async fn create(
     State(api): State<Api>,
     PathParams(address): PathParams<String>,
-    input::Json(new): input::Json<NewName>,
+    input::Json(new): input::Json<NewMailbox>,
 ) -> Result<StatusCode, ApiError> {
     let account = find(&api, &address).await?;
     let name = MailboxName::parse(&new.name)?;
-    command(&api, &account, AccountCommand::CreateMailbox { name, special_use: None }).await?;
+    let special_use = new.special_use.as_deref().map(parse_special_use).transpose()?;
+    command(&api, &account, AccountCommand::CreateMailbox { name, special_use }).await?;
     Ok(StatusCode::CREATED)
 }
 

@@ -83,6 +83,15 @@ impl Account {
         }
     }
 
+    /// Creates a mailbox with a special use (`\Sent`); false if the node refuses, as one of the previous release does.
+    pub(super) async fn create_special(&self, mailbox: &str, attribute: &str) -> anyhow::Result<bool> {
+        let path = format!("{}/mailboxes", self.path);
+        match self.api.json(Method::POST, &path, Some(json!({ "name": mailbox, "special_use": attribute }))).await {
+            Err(error) if !is_temporary(&error) => Ok(false),
+            other => other.map(|_| true),
+        }
+    }
+
     /// Renames a mailbox and its child mailboxes.
     pub(super) async fn rename(&self, mailbox: &str, to: &str) -> anyhow::Result<()> {
         let path = format!("{}/mailboxes/{}", self.path, escape(mailbox));

@@ -2,7 +2,7 @@
 
 use futures::stream;
 use securanet_gateway::model::{
-    Flags, KeyedHash, Keyword, MailboxId, MailboxName, ModSeq, SystemFlags, ThreadId, Uid, UidValidity,
+    Flags, KeyedHash, Keyword, MailboxId, MailboxName, ModSeq, SpecialUse, SystemFlags, ThreadId, Uid, UidValidity,
     account::{
         AccountCommand, AccountRefusal, AccountReply, FlagChange, MailboxInfo, Message, MessageState, UidMap, UidSet,
     },
@@ -214,15 +214,18 @@ async fn mailboxes_are_listed_created_renamed_deleted_and_subscribed() {
         "uid_validity": 1, "uid_next": 3, "subscribed": true,
     }]);
     assert_eq!(rows, shown);
+    assert_eq!(problem(&api.json(Method::POST, path, json!({ "name": "Spam", "special_use": "Spam" })).await).0, 422);
     let name = |text: &str| MailboxName::parse(text).unwrap();
     let nested = format!("{path}/Work%2FOld%20one");
     let create = AccountCommand::CreateMailbox { name: name("Work/Old one"), special_use: None };
+    let create_junk = AccountCommand::CreateMailbox { name: name("Spam"), special_use: Some(SpecialUse::Junk) };
     let rename = AccountCommand::RenameMailbox { from: name("Work/Old one"), to: name("Older") };
     let delete = AccountCommand::DeleteMailbox { name: name("Work/Old one") };
     let subscriptions = "/v1/accounts/ann@example.org/subscriptions/Work%2FOld%20one";
     let subscribe = |subscribed| AccountCommand::Subscribe { name: name("Work/Old one"), subscribed };
     let cases = [
         (Method::POST, path, json!({ "name": "Work/Old one" }), create),
+        (Method::POST, path, json!({ "name": "Spam", "special_use": "\\junk" }), create_junk),
         (Method::PATCH, &nested, json!({ "name": "Older" }), rename),
         (Method::DELETE, &nested, Value::Null, delete),
         (Method::PUT, subscriptions, Value::Null, subscribe(true)),

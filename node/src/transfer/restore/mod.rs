@@ -42,6 +42,8 @@ pub(crate) struct Restore {
     is_original: bool,
     /// The account's mailboxes at the start.
     mailboxes: Vec<Value>,
+    /// For each special use of the backup, its mailbox here, which may be missing.
+    special_uses: BTreeMap<SpecialUse, String>,
     matching: Matching,
     /// Contents of saved messages, by position.
     digests: HashMap<usize, Digest>,
@@ -73,6 +75,7 @@ impl Restore {
             mailboxes: account.mailboxes().await?,
             target: Target::open(account, None).await?,
             is_original,
+            special_uses: BTreeMap::new(),
             matching: Matching::default(),
             digests: HashMap::new(),
             taken: HashMap::new(),
@@ -93,9 +96,19 @@ impl Restore {
         self.is_original
     }
 
-    /// The mailbox here for one of the backup, which may have been renamed since.
-    pub(crate) fn place(&self, name: &MailboxName, special_use: Option<SpecialUse>, id: Option<MailboxId>) -> String {
-        place(&self.mailboxes, name, special_use, id.filter(|_| self.is_original))
+    /// The mailbox here for one of the backup, which may have been renamed since. The first one with a special use gets it
+    /// if it is created.
+    pub(crate) fn place(
+        &mut self,
+        name: &MailboxName,
+        special_use: Option<SpecialUse>,
+        id: Option<MailboxId>,
+    ) -> String {
+        let mailbox = place(&self.mailboxes, name, special_use, id.filter(|_| self.is_original));
+        if let Some(special_use) = special_use {
+            self.special_uses.entry(special_use).or_insert_with(|| mailbox.clone());
+        }
+        mailbox
     }
 
     /// The mailbox for a name that an operator has typed, possibly in another case.
@@ -170,6 +183,14 @@ impl Restore {
     /// Creates those of these mailboxes that are missing, and subscribes the new ones that are marked.
     pub(crate) async fn create(&mut self, mut mailboxes: BTreeMap<String, bool>) -> anyhow::Result<()> {
         mailboxes.retain(|name, _| self.target.uid_validity(name).is_none());
+        for name in mailboxes.keys() {
+            let special = self.special_uses.iter().find(|(_, mailbox)| *mailbox == name);
+            if let Some(attribute) = special.map(|(special_use, _)| special_use.attribute())
+                && !self.target.account().create_special(name, attribute).await?
+            {
+                self.target.summary.notes.push(format!("the node has refused the special use {attribute} for {name}"));
+            }
+        }
         let failed = self.target.create(mailboxes.keys().cloned()).await?;
         mailboxes.retain(|name, _| !failed.contains(name));
         self.target.summary.notes.extend(mailboxes.keys().map(|name| format!("mailbox {name} created")));

@@ -190,6 +190,7 @@ fn restore_only_adds_and_can_be_repeated() -> anyhow::Result<()> {
     ensure!(has_line(["Discarded", "deleted"]) && has_line(["Stays", "eve@remote.example"]), "{shown}");
     ensure!(shown.contains("in the snapshot of") && !shown.contains("Answer"), "{shown}");
     imap.imap_ok("DELETE Projects")?;
+    imap.imap_ok("DELETE Junk")?;
     imap.imap_ok("RENAME Sent Gesendet")?;
 
     let mut client = backed_up.imap("ann")?;
@@ -203,6 +204,8 @@ fn restore_only_adds_and_can_be_repeated() -> anyhow::Result<()> {
     backed_up.restore("ann", at, &[])?;
     let said = backed_up.restore("ann", at, &[])?;
     ensure!(said.contains("messages: 0 restored, 5 present"), "{said}");
+    let junk = imap.imap_ok("LIST \"\" Junk")?.concat();
+    ensure!(junk.contains("\\Junk"), "{junk}");
     let mut news = Vec::new();
     wait("the client sees the message", || {
         news.extend(client.imap_ok("NOOP")?);

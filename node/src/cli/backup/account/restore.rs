@@ -53,7 +53,7 @@ fn run(node_file: &Path, arguments: &Restore, api: &AdminApi, runtime: &Handle) 
     let inventory = snapshot.inventory()?;
     let destination = bar.suspend(|| open(&snapshot, arguments, api, runtime))?;
     let mut job = Job { view: &snapshot.view, inventory: &inventory, runtime, destination };
-    let selected = select(&inventory, arguments, &job.destination)?;
+    let selected = select(&inventory, arguments, &mut job.destination)?;
     bar.finish_and_clear();
     if selected.deleted > 0 {
         println!("left out: {} messages that were deleted before that time; --deleted adds them", selected.deleted);
@@ -97,7 +97,7 @@ struct Selected {
     newer: u64,
 }
 
-fn select(inventory: &Inventory<'_>, arguments: &Restore, destination: &Destination) -> anyhow::Result<Selected> {
+fn select(inventory: &Inventory<'_>, arguments: &Restore, destination: &mut Destination) -> anyhow::Result<Selected> {
     let origin = &arguments.origin;
     let mut selected = Selected::default();
     let mut has_mailbox = false;
@@ -110,11 +110,11 @@ fn select(inventory: &Inventory<'_>, arguments: &Restore, destination: &Destinat
         }
         places.insert(info.name.clone(), name);
     }
+    let into = arguments.into.as_ref().map(|name| destination.typed(name));
     let mut own_mailbox = |place: &Place| {
         let former = || destination.place(&place.mailbox, place.special_use, None);
         places.entry(place.mailbox.clone()).or_insert_with(former).clone()
     };
-    let into = arguments.into.as_ref().map(|name| destination.typed(name));
     let mut unseen: BTreeSet<u64> = arguments.ids.iter().copied().collect();
     for_messages(inventory, |message| {
         let is_included = message.places.iter().any(|place| origin.includes(&place.mailbox));

@@ -68,6 +68,16 @@ fn mail_deleted_by_imap_pop3_or_with_its_mailbox_returns_unchanged() {
     assert_eq!(fetch(&mut client, "INBOX", 4), message("imap"));
     let flags = client.imap_ok("UID FETCH 4 FLAGS").unwrap().concat();
     assert!(flags.contains("\\Flagged") && !flags.contains("\\Deleted"), "{flags}");
+
+    for command in ["SELECT INBOX", "UID MOVE 4 Trash", "SELECT Trash", "STORE 1 +FLAGS (\\Deleted)", "CLOSE"] {
+        client.imap_ok(command).unwrap();
+    }
+    client.imap_ok("RENAME Trash Papierkorb").unwrap();
+    assert_eq!(json(&server, &recover)["messages"], 1);
+    assert_eq!(fetch(&mut client, "Papierkorb", 2), message("imap"));
+    server.command(&format!("mailbox delete {ann} Recovered --yes")).unwrap();
+    assert_eq!(json(&server, &format!("{recover} --into archive/"))["messages"], 1);
+    assert_eq!(fetch(&mut client, "Archive", 1), message("pop3"));
 }
 
 #[test]

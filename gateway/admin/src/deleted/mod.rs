@@ -6,6 +6,8 @@
 pub(crate) mod removed;
 pub(crate) mod usage;
 
+use std::collections::BTreeMap;
+
 use axum::{Json, extract::State, http::StatusCode};
 use securanet_gateway::{
     model::{
@@ -183,6 +185,24 @@ pub(crate) async fn list(
     Ok(Json(DeletedPageView { messages, next: next.map(EmailId::get) }))
 }
 
+/// Groups a page by the mailbox that replaces a message's own: `into`, or the one that has its special use now.
+async fn by_destination(
+    api: &Api,
+    account: &Account,
+    page: &DeletedPage,
+    into: Option<MailboxName>,
+) -> Result<BTreeMap<Option<MailboxName>, Vec<EmailId>>, ApiError> {
+    let mut special = api.client.read_account(location(account), queries::mailboxes()).await??;
+    special.retain(|info| info.special_use.is_some());
+    let mut groups: BTreeMap<Option<MailboxName>, Vec<EmailId>> = BTreeMap::new();
+    for DeletedMessage { email, deletion, .. } in &page.messages {
+        let renamed =
+            special.iter().find(|info| info.special_use == deletion.special_use && info.name != deletion.mailbox);
+        groups.entry(into.as_ref().or(renamed.map(|info| &info.name)).cloned()).or_default().push(*email);
+    }
+    Ok(groups)
+}
+
 /// Recovers one page of deleted messages, with new UIDs. Missing mailboxes are created.
 #[utoipa::path(post, path = "/v1/accounts/{address}/deleted/recover", params(("address" = String, Path)),
     request_body = DeletedSelection,
@@ -196,11 +216,19 @@ pub(crate) async fn recover(
     let into = wanted.into.as_deref().map(MailboxName::parse).transpose()?;
     let account = accounts::find(&api, &address).await?;
     let page = page(&api, &account, &wanted, false).await?;
-    let emails: Vec<EmailId> = page.messages.iter().map(|message| message.email).collect();
-    let command = |emails| DeletedCommand::Recover { account: location(&account).account, emails, into: into.clone() };
     let mut done = Amount::default();
-    let ended = api.client.deleted_in_steps(account.group, &emails, &mut done, command).await;
-    tracing::info!(account = %account.address, messages = done.messages, "deleted mail recovered");
+    let mut ended = Ok(());
+    for (into, emails) in by_destination(&api, &account, &page, into).await? {
+        let command =
+            |emails| DeletedCommand::Recover { account: location(&account).account, emails, into: into.clone() };
+        ended = api.client.deleted_in_steps(account.group, &emails, &mut done, command).await;
+        if ended.is_err() {
+            break;
+        }
+    }
+    if done.messages > 0 {
+        tracing::info!(account = %account.address, messages = done.messages, "deleted mail recovered");
+    }
     match ended {
         Ok(()) => Ok(Json(DeletedProgress::new(done, &page))),
         // Reports what was done. The next request begins with the message that was refused, and gets the refusal.

@@ -104,7 +104,8 @@ impl Selection {
 
     /// Why there may be no message.
     fn nothing_found(&self) -> String {
-        let hint = if self.mailbox.is_some() { "; names of mailboxes are case-sensitive" } else { "" };
+        let hint = |name: &String| format!("; \"{name}\" must be the exact name at the deletion, in the same case");
+        let hint = self.mailbox.as_ref().map(hint).unwrap_or_default();
         match self.is_everything() {
             true => format!("{} has no deleted mail", self.address),
             false => format!("no deleted message of {} matches{hint}", self.address),
@@ -186,7 +187,10 @@ async fn list(api: &AdminApi, selection: &Selection, as_json: bool) -> anyhow::R
 
 async fn recover(api: &AdminApi, selection: &Selection, into: Option<String>, as_json: bool) -> anyhow::Result<()> {
     let mut body = selection.body();
-    body["into"] = json!(into);
+    if let Some(typed) = into {
+        let mailboxes = api.rows(&format!("{}/mailboxes", account_path(&selection.address))).await?;
+        body["into"] = json!(typed_mailbox(&mailboxes, &typed));
+    }
     let done = change(api, &format!("{}/recover", selection.path()), body, "recovered").await?;
     if as_json {
         print_json(&json!({ "messages": done.messages, "bytes": done.bytes }));
@@ -199,6 +203,14 @@ async fn recover(api: &AdminApi, selection: &Selection, into: Option<String>, as
     let missing = named.saturating_sub(done.messages);
     ensure!(missing == 0, "{missing} of the ids are not among the selected deleted mail: see `securanet deleted list`");
     Ok(())
+}
+
+/// The existing mailbox that a typed name means, possibly in another case; otherwise the name for a new one.
+fn typed_mailbox<'a>(mailboxes: &'a [Value], typed: &'a str) -> &'a str {
+    let clean = typed.trim_start_matches('\u{feff}').trim().trim_end_matches('/');
+    let names = mailboxes.iter().filter_map(|row| row["name"].as_str());
+    let similar = names.filter(|name| *name == typed || name.to_lowercase() == clean.to_lowercase());
+    similar.max_by_key(|name| (*name == typed, *name == clean)).unwrap_or(clean)
 }
 
 async fn purge(api: &AdminApi, selection: &Selection, yes: bool, as_json: bool) -> anyhow::Result<()> {

@@ -23,6 +23,10 @@ pub(crate) fn format(time: UnixMillis) -> String {
 fn parse_in(text: &str, now: UnixMillis, zone: &TimeZone) -> Result<UnixMillis, String> {
     let text = text.trim_start_matches('\u{feff}').trim();
     let too_early = || format!("{text:?} is before 1970");
+    // Other programs take a capital M for months.
+    if text.strip_suffix('M').is_some_and(|number| number.trim_end().parse::<u64>().is_ok()) {
+        return Err(format!("{text:?} may be minutes or months: use m for minutes, or days such as 30d"));
+    }
     if let Some(millis) = duration_millis(text) {
         return now.get().checked_sub(millis).map(UnixMillis::new).ok_or_else(too_early);
     }
@@ -36,10 +40,14 @@ fn parse_in(text: &str, now: UnixMillis, zone: &TimeZone) -> Result<UnixMillis, 
 
 fn timestamp(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     let invalid = |error: jiff::Error| format!("{text:?} is not a time ({error}): {EXAMPLES}");
-    let upper = text.to_ascii_uppercase().replace("UTC", "Z");
+    let upper = text.to_ascii_uppercase().replace("UTC", "Z").replace("GMT", "Z");
     let words: Vec<&str> = upper.split_whitespace().collect();
     let joined = match words.split_first() {
-        Some((date, time)) if !time.is_empty() && !date.contains('T') => format!("{date}T{}", time.concat()),
+        Some((date, time)) if !time.is_empty() && !date.contains('T') => {
+            let time = time.concat();
+            let zero = if time.find(':') == Some(1) { "0" } else { "" };
+            format!("{date}T{zero}{time}")
+        }
         _ => words.concat(),
     };
     if joined.split_once('T').is_some_and(|(_, time)| time.contains(['Z', '+', '-'])) {
@@ -63,9 +71,9 @@ fn duration_millis(text: &str) -> Option<u64> {
         let after = after.trim_start();
         let (unit, after) = after.split_at(after.find(|one: char| !one.is_ascii_alphabetic()).unwrap_or(after.len()));
         let unit_seconds: u64 = match unit {
-            "s" | "sec" | "second" | "seconds" => 1,
-            "m" | "min" | "minute" | "minutes" => 60,
-            "h" | "hour" | "hours" => 3600,
+            "s" | "sec" | "secs" | "second" | "seconds" => 1,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60,
+            "h" | "hr" | "hrs" | "hour" | "hours" => 3600,
             "d" | "day" | "days" => 86_400,
             "w" | "week" | "weeks" => 7 * 86_400,
             _ => return None,
@@ -100,6 +108,8 @@ mod tests {
             ("2027-01-05 09:00 UTC", "2027-01-05T09:00:00Z"),
             ("2027-01-05 09:00:00 -05:00", "2027-01-05T14:00:00Z"),
             ("2027-01-05  09:00", "2027-01-05T08:00:00Z"),
+            ("2027-01-05 9:00 GMT", "2027-01-05T09:00:00Z"),
+            ("1 hr 30 mins", "2023-11-14T20:43:20Z"),
             ("2027-07-05", "2027-07-04T22:00:00Z"),
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text:?}");
@@ -113,6 +123,7 @@ mod tests {
             ("2", "such as 2d"),
             ("-2d", "such as 2d"),
             ("2 months", "such as 2d"),
+            ("1M", "minutes or months"),
             ("2027-02-30", "not a time"),
             ("1969-01-01", "before 1970"),
             ("99999999999999w", "before 1970"),

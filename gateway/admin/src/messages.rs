@@ -18,9 +18,9 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use securanet_gateway::{
     model::{
-        EmailId, Flags, KeyedHash, Keyword, SystemFlags, Uid, UnixMillis,
+        EmailId, Flags, KeyedHash, Keyword, SpecialUse, SystemFlags, Uid, UnixMillis,
         account::{AccountCommand, AccountReply, AppendMessage, FlagChange, Message, UidSet},
-        content::Ingested,
+        content::{Ingested, NewMessage},
         directory::Account,
         queries,
     },
@@ -162,18 +162,29 @@ pub(crate) async fn import(
     }
     let flags = flags(&import.flags)?;
     let account = find(&api, &address).await?;
-    let mailbox = by_name(&api, &account, &import.mailbox).await?.id;
+    let mailbox = by_name(&api, &account, &import.mailbox).await?;
     let mut message = store_body(&api, &account, body, import.bare_lf).await?.message;
     message.internal_date = import.internal_date_unix_millis.map(UnixMillis::new);
+    if mailbox.special_use == Some(SpecialUse::Sent) || mailbox.name.as_str() == SpecialUse::Sent.default_name() {
+        separate_from_sent_copy(&mut message);
+    }
     let message = Box::new(AppendMessage { message, flags });
     let key = key(&account, &import);
-    match command(&api, &account, AccountCommand::Import { mailbox, message, key }).await? {
+    match command(&api, &account, AccountCommand::Import { mailbox: mailbox.id, message, key }).await? {
         AccountReply::Uids(uids) => {
             let uid = uids.to.first().map(|uid| uid.get());
             let status = if uid.is_some() { StatusCode::CREATED } else { StatusCode::OK };
             Ok((status, Json(Imported { uid })))
         }
         other => Err(ApiError::unexpected_reply(other)),
+    }
+}
+
+/// The shard takes a message with the first thread key of a recent copy in Sent for the client's upload of that copy: it
+/// stores nothing and changes the copy's flags. A key derived from it prevents that; the others still find the thread.
+fn separate_from_sent_copy(message: &mut NewMessage) {
+    if let Some(own) = message.thread_keys.first().copied() {
+        message.thread_keys.insert(0, KeyedHash(own.0.map(|byte| !byte)));
     }
 }
 

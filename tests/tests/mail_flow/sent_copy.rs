@@ -1,8 +1,11 @@
 //! Copies of submitted mail in Sent, with a client that uploads its own copy: Python's smtplib and imaplib.
 
-use std::process::Command;
+use std::{fs, process::Command};
 
-use securanet_tests::server::{Options, PASSWORD, Server, address, must};
+use securanet_tests::{
+    dialogue::Dialogue,
+    server::{Options, PASSWORD, Server, address, must},
+};
 
 /// Submits mail, then reads Sent and uploads the sent message, as Outlook and Thunderbird do. Prints one line per
 /// result.
@@ -77,7 +80,7 @@ fn submitted_mail_is_in_sent_once_although_the_client_uploads_it() {
     assert!(off.contains("uploads: 3:5\n"), "{off}");
     let ann = address("ann");
     server.cli(&["policy", "set", "submission.copy_to_sent", "true", "--account", &ann], "").unwrap();
-    let mut imap = securanet_tests::dialogue::Dialogue::imap(server.address("imap"), "ann").unwrap();
+    let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
     imap.imap_ok("SELECT Sent").unwrap();
     imap.imap_ok("STORE 1:* +FLAGS.SILENT (\\Deleted)").unwrap();
     imap.imap_ok("EXPUNGE").unwrap();
@@ -93,10 +96,33 @@ fn submitted_mail_is_in_sent_once_although_the_client_uploads_it() {
     // The same after a crash.
     server.kill();
     server.restart().unwrap();
-    let mut imap = securanet_tests::dialogue::Dialogue::imap(server.address("imap"), "ann").unwrap();
+    let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
     let lines = imap.imap_ok("STATUS Sent (MESSAGES UNSEEN UIDNEXT)").unwrap();
     let count = |item| securanet_tests::imap::status(&lines, item);
     assert_eq!((count("MESSAGES"), count("UNSEEN"), count("UIDNEXT")), (3, 1, 9));
+}
+
+#[test]
+fn import_with_the_message_id_of_a_copy_is_stored_and_leaves_the_copy_unchanged() {
+    let server = Server::start(&["ann", "bob"]).unwrap();
+    server.command("policy set submission.copy_to_sent true").unwrap();
+    let mut smtp = Dialogue::submission(server.address("submission"), "ann").unwrap();
+    smtp.submit("ann", &address("bob"), "1@test.example").unwrap();
+    let maildir = server.folder().join("maildir");
+    for folder in ["cur", "new", "tmp", ".Sent/cur", ".Sent/new", ".Sent/tmp"] {
+        fs::create_dir_all(maildir.join(folder)).unwrap();
+    }
+    let message = "Message-ID: <1@test.example>\r\n\r\nAnother text\r\n";
+    fs::write(maildir.join(".Sent/cur/1700000000.1.host:2,F"), message).unwrap();
+    server.cli(&["import", &address("ann"), &maildir.display().to_string()], "").unwrap();
+
+    let mut imap = Dialogue::imap(server.address("imap"), "ann").unwrap();
+    imap.imap_ok("EXAMINE Sent").unwrap();
+    assert_eq!(imap.fetch_message(2).unwrap(), message.as_bytes());
+    let flags = imap.imap_ok("FETCH 1 FLAGS").unwrap().concat();
+    assert!(!flags.contains("\\Flagged"), "{flags}");
+    let [copy, imported] = [1, 2].map(|number| imap.imap_ok(&format!("FETCH {number} THREADID")).unwrap().concat());
+    assert_eq!(copy.split_once("THREADID").unwrap().1, imported.split_once("THREADID").unwrap().1);
 }
 
 #[test]
@@ -111,7 +137,7 @@ fn full_account_submits_mail_without_a_copy_in_sent() {
     swaks.args(["--port", &server.port("submission").to_string()]);
     must(swaks, "").unwrap();
     let exists = |local: &str, mailbox: &str| {
-        let mut imap = securanet_tests::dialogue::Dialogue::imap(server.address("imap"), local).unwrap();
+        let mut imap = Dialogue::imap(server.address("imap"), local).unwrap();
         securanet_tests::imap::status(&imap.imap_ok(&format!("STATUS {mailbox} (MESSAGES)")).unwrap(), "MESSAGES")
     };
     assert_eq!((exists("bob", "INBOX"), exists("ann", "Sent")), (1, 0));

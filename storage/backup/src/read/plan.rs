@@ -137,7 +137,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`BackupError::Gap`]; [`BackupError::Choice`] if the directory group is missing or chains contradict each other;
-    /// the fault of a chain that the restore might need, if it has another key or a newer level.
+    /// the fault of a chain that the restore might need, if it cannot be read.
     pub fn plan(&self, moment: Moment) -> Result<Plan, BackupError> {
         let mut plan = Plan { moment, shards: self.shards(), groups: Vec::new(), missing: Vec::new() };
         for group in (0..=plan.shards).map(GroupId::new) {
@@ -179,12 +179,12 @@ impl Cluster {
         all.filter(move |(_, period)| period.group == group)
     }
 
-    /// The fault of a chain that may be newer than the readable ones, and that another key or release could read.
+    /// The fault of a chain that may have newer data than the readable ones.
     fn closed_chain(&self) -> Option<BackupError> {
         let newest = self.chains.last().map(|chain| chain.name().id.as_str());
         self.unreadable.iter().rev().find_map(|chain| match &chain.error {
             Some(error @ BackupError::Newer { .. }) => Some(error.clone()),
-            Some(error @ BackupError::WrongKey { .. }) if Some(chain.name.id.as_str()) > newest => {
+            Some(error) if Some(chain.name.id.as_str()) > newest => {
                 Some(BackupError::Choice(format!("{error}; to use an older chain, name it with --chain")))
             }
             _ => None,

@@ -73,6 +73,10 @@ impl Ledger {
         let mut batch = WriteBatch::new();
         batch.put(SAVED, record::encode(saved));
         ended.iter().for_each(|chain| batch.delete_range(KeyRange::prefix(prefix(chain))));
+        if saved.chains.is_empty() {
+            // Also the indexes of chains whose state could not be decoded.
+            batch.delete_range(KeyRange::prefix([INDEX]));
+        }
         Ok(self.0.write(batch, Durability::Synced)?)
     }
 

@@ -108,6 +108,17 @@ fn new_key_begins_a_new_chain() {
 }
 
 #[test]
+fn latest_is_refused_if_the_newest_chain_is_unreadable() {
+    let mut world = World::new();
+    write_two_chains(&mut world);
+    let [old, new] = [0, 1].map(|at| world.cluster().chains[at].name().clone());
+    world.files(&new, "manifests").iter().for_each(|manifest| fs::write(manifest, "damaged").unwrap());
+    let refused = world.cluster().plan(Moment::Latest).err().expect("older data than expected");
+    assert!(refused.to_string().contains("--chain"), "{refused}");
+    assert!(world.cluster().only(&old.id).unwrap().plan(Moment::Latest).is_ok());
+}
+
+#[test]
 fn emptied_destination_gets_a_new_chain_after_a_restart_or_within_an_hour() {
     for restarts in [true, false] {
         let mut world = World::running();

@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    net::SocketAddr,
     process::{Child, Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
@@ -55,8 +56,12 @@ impl Prometheus {
 
     /// The same for some nodes; other targets vanish.
     pub fn scrape_only<'n>(&self, nodes: impl IntoIterator<Item = &'n Node>) -> anyhow::Result<()> {
-        let targets: BTreeSet<String> =
-            nodes.into_iter().filter_map(|node| Some(node.address("admin")?.to_string())).collect();
+        self.scrape_at(nodes.into_iter().filter_map(|node| node.address("admin")))
+    }
+
+    /// The same for these admin listeners.
+    pub fn scrape_at(&self, addresses: impl IntoIterator<Item = SocketAddr>) -> anyhow::Result<()> {
+        let targets: BTreeSet<String> = addresses.into_iter().map(|address| address.to_string()).collect();
         fs::write(self.folder.path().join("targets"), json!([{ "targets": targets }]).to_string())?;
         fs::rename(self.folder.path().join("targets"), self.folder.path().join("targets.json"))?;
         self.wait("all nodes are scraped", || self.labels("up==1", "instance").is_superset(&targets))

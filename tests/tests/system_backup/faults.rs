@@ -13,6 +13,7 @@ use std::{
 use jiff::Timestamp;
 use securanet_tests::{
     backup_site::{ACCOUNT, BackupSite, deliver, deliver_many, message},
+    cluster::prometheus::Prometheus,
     dialogue::Dialogue,
     power::{Disk, Loss, NameRule, where_possible},
     probes::wait_until,
@@ -150,16 +151,16 @@ fn outage_of_s3_beyond_the_log_limit_leaves_a_gap_and_backups_resume() {
     deliver_many(&server, &sent, "before", 4).unwrap();
     server.command("backup run").unwrap();
     wait_until("the metric is set", || metric(&server, RESTORABLE) > 0.0);
+    let prometheus = Prometheus::start().unwrap();
+    prometheus.scrape_at([server.address("admin")]).unwrap();
+    prometheus.await_resolved(&["BackupFailing"]).unwrap();
 
     s3.stop();
     let stopped = now_seconds();
     deliver_many(&server, &sent, "outage", 200).unwrap();
     let during = Timestamp::now().as_millisecond();
-    // With S3, the metric would pass the time of the stop within 4 s.
-    wait_until("several rounds have failed", || {
-        assert!(metric(&server, RESTORABLE) <= stopped);
-        now_seconds() > stopped + 8.0
-    });
+    prometheus.await_active(&["BackupFailing"]).unwrap();
+    assert!(metric(&server, RESTORABLE) <= stopped);
     // The limit takes effect when the state is flushed.
     server.terminate().unwrap();
     server.restart().unwrap();

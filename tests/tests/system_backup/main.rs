@@ -4,4 +4,5 @@
 mod destinations;
 mod faults;
 mod locks;
+mod outbound;
 mod points_in_time;

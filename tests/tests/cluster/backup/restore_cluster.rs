@@ -84,6 +84,8 @@ fn restored_cluster_sends_nothing_old_and_admits_only_new_nodes() {
     a.restart().unwrap();
     a.add_accounts(&["ann", "bob"]).unwrap();
     let old = a.start_gateway("old", with("[delivery]\nenabled = false\n".to_owned())).unwrap();
+    let mut old_store = Server::member("a2", with("[delivery]\nenabled = false\n".to_owned())).unwrap();
+    a.add_node(&mut old_store).unwrap();
     let token = a.command("node token").unwrap();
     submit(&a, "old@test.example");
     remote.await_received(1, PATIENCE);
@@ -102,7 +104,11 @@ fn restored_cluster_sends_nothing_old_and_admits_only_new_nodes() {
 
     submit(&a, "new@test.example");
     remote.await_received(2, PATIENCE);
-    assert!(Dialogue::imap_within(old.address("imap"), "bob", Duration::from_secs(2)).is_err());
+    wait_until("old nodes have connected", || a.log().contains("connection from peer refused"));
+    for node in [&old, &old_store] {
+        let login = || Dialogue::imap_within(node.address("imap"), "bob", Duration::from_secs(2));
+        wait_until("an old node serves no account", || login().is_err());
+    }
     let mut b = Server::member("b", with(remote.route())).unwrap();
     assert!(b.cli(&["join", "--token", token.trim()], "").is_err(), "a token of the old cluster");
     a.add_node(&mut b).unwrap();

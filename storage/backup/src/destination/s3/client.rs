@@ -90,8 +90,11 @@ impl Response {
             }
             "RequestTimeTooSkewed" => format!("{code}: correct the clock of this machine"),
             "NoSuchBucket" => format!("{code}: create the bucket, or correct url"),
-            _ if !region.is_empty() => format!("{code}: set region = \"{region}\""),
-            "PermanentRedirect" | "AuthorizationHeaderMalformed" => format!("{code}: check region and endpoint"),
+            // Some servers name their region in every error, so only the code shows that it is the cause.
+            "PermanentRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion" => match region.as_str() {
+                "" => format!("{code}: check region and endpoint"),
+                region => format!("{code}: set region = \"{region}\""),
+            },
             _ => format!("{code}: {message}"),
         };
         printable(&cause)
@@ -257,4 +260,20 @@ fn root_cause(mut error: &dyn Error) -> String {
 fn printable(text: &str) -> String {
     let plain = |character: char| if character.is_ascii_graphic() { character } else { ' ' };
     text.chars().take(QUOTED_CHARACTERS_MAX).map(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn region_is_the_remedy_only_if_it_is_the_cause() {
+        let cause = |code: &str, region: &str| {
+            let fault = Fault { code: code.to_owned(), message: "Refused.".to_owned(), region: region.to_owned() };
+            Response { status: StatusCode::BAD_REQUEST, body: Bytes::new(), fault }.cause()
+        };
+        assert_eq!(cause("AccessDenied", "eu-1"), "AccessDenied: Refused.");
+        assert_eq!(cause("InvalidRegion", "eu-1"), "InvalidRegion: set region = \"eu-1\"");
+        assert_eq!(cause("PermanentRedirect", ""), "PermanentRedirect: check region and endpoint");
+    }
 }

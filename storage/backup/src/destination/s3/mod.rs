@@ -98,6 +98,8 @@ impl Bucket {
         let page = match response.fault.code.as_str() {
             _ if response.status.is_success() => xml::page(&response.body),
             "AccessDenied" => Err(format!("{}; the credentials need s3:ListBucketVersions", response.cause())),
+            // The server has taken the second name of the bucket in the URL for a key.
+            "NoSuchKey" => Err("NoSuchKey: endpoint must name only the server, without the bucket".to_owned()),
             _ => Err(response.cause()),
         };
         page.map_err(|cause| self.failed("list objects", &cause))

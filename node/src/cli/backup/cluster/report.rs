@@ -33,7 +33,7 @@ pub(super) fn print_plan(cluster: &str, plan: &Plan, data: &Path) {
 
 pub(super) fn print_result(restored: &Restored, renewed: &Renewed) {
     let outbound = renewed.outbound;
-    say!("\nRestored. Outbound recipients on hold: {}; DSNs dropped: {}.", outbound.held, outbound.dropped_reports);
+    println!("\nRestored. Outbound recipients on hold: {}; DSNs dropped: {}.", outbound.held, outbound.dropped_reports);
     print_list("Accounts whose shard had no mailboxes for them", &renewed.provisioned, ToString::to_string);
     print_list("Accounts that were being purged; remove them", &renewed.unusable, ToString::to_string);
     print_list("Mailboxes without an account", &renewed.orphans, |(shard, id)| format!("id {id} in group {shard}"));

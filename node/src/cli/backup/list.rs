@@ -144,6 +144,14 @@ fn start_text(from: UnixMillis) -> String {
     moment::format(from.plus_millis(999))
 }
 
+/// The ends of a period. They have milliseconds if no whole second is within it, as after the first backup.
+fn period_text((from, until): Times) -> [String; 2] {
+    if from.plus_millis(999).seconds() <= until.seconds() {
+        return [start_text(from), moment::format(until)];
+    }
+    [from, until].map(|time| moment::format(time).replace('Z', &format!(".{:03}Z", time.get() % 1000)))
+}
+
 fn print_cluster(cluster: &Cluster) {
     say!("cluster {}", cluster.id);
     let restorable = cluster.restorable();
@@ -151,7 +159,7 @@ fn print_cluster(cluster: &Cluster) {
         println!("  no time is restorable for all groups");
     }
     for (at, (from, until)) in restorable.iter().enumerate() {
-        say!("  restorable  {} to {}", start_text(*from), moment::format(*until));
+        say!("  restorable  {}", period_text((*from, *until)).join(" to "));
         if let Some((next, _)) = restorable.get(at + 1) {
             say!("  gap         {} to {}", moment::format(*until), start_text(*next));
         }
@@ -175,14 +183,30 @@ fn print_cluster(cluster: &Cluster) {
 }
 
 fn chain_row(chain: &Chain) -> Value {
-    let span = span(chain);
+    let span = span(chain).map(period_text);
     let snapshots = chain.periods().iter().map(|period| period.snapshots.len()).max().unwrap_or_default();
     json!({
         "store": chain.name().node,
         "chain": chain.name().id,
-        "from": span.map(|times| start_text(times.0)),
-        "until": span.map(|times| moment::format(times.1)),
+        "from": span.as_ref().map(|[from, _]| from),
+        "until": span.as_ref().map(|[_, until]| until),
         "snapshots": snapshots,
         "size": HumanBytes(chain.stored_bytes()).to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_ends_are_within_their_period() {
+        for (from, until, expected) in [
+            (1001, 3999, ["1970-01-01T00:00:02Z", "1970-01-01T00:00:03Z"]),
+            (2000, 2000, ["1970-01-01T00:00:02Z", "1970-01-01T00:00:02Z"]),
+            (2005, 2900, ["1970-01-01T00:00:02.005Z", "1970-01-01T00:00:02.900Z"]),
+        ] {
+            assert_eq!(period_text((UnixMillis::new(from), UnixMillis::new(until))), expected);
+        }
+    }
 }

@@ -124,7 +124,11 @@ fn verify_all(clusters: &[Cluster], scratch: Option<&Scratch>, bar: &ProgressBar
 
 fn print_result(chain: &Chain, verified: &Verified, is_replayed: bool) {
     let Verified { objects, compared, faults, lost_blobs } = verified;
-    let replayed = if is_replayed { format!(", {compared} snapshots equal the replayed log") } else { String::new() };
+    let replayed = match *compared {
+        _ if !is_replayed => String::new(),
+        0 if faults.is_empty() => ", no later snapshot to compare with the replayed log".to_owned(),
+        compared => format!(", {compared} snapshots equal the replayed log"),
+    };
     say!("{}: {objects} objects, {} damaged or missing{replayed}", chain.name(), faults.len());
     for (object, what) in faults {
         say!("  {object}: {what}");

@@ -1,6 +1,7 @@
 //! The part of this store in the backup: its writer, if it has one, and its report.
 
 use std::{
+    cell::Cell,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -98,6 +99,7 @@ impl LocalBackup {
             disk: disk.clone(),
             runtime: Handle::current(),
             stopping: self.stopping.subscribe(),
+            growth: Cell::default(),
         };
         let ledger = LedgerFolder::new(data.join(FOLDER));
         let supervisor = Supervisor { config, settings, replicas, ledger, shared: self.shared.clone(), running: None };

@@ -1,6 +1,6 @@
 //! The groups of this store, as the writer's thread reads them.
 
-use std::{sync::Arc, time::Duration};
+use std::{cell::Cell, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use securanet_backup::writer::{Entry, Source, State};
@@ -33,6 +33,14 @@ pub(super) struct Replicas {
     pub(super) runtime: Handle,
     /// True when the writer must stop.
     pub(super) stopping: watch::Receiver<bool>,
+    pub(super) growth: Cell<LogGrowth>,
+}
+
+/// Adds up the growth of the logs from their sizes. What arrives between two looks together with a purge is missed.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LogGrowth {
+    last_bytes: u64,
+    total_bytes: u64,
 }
 
 /// The policy `cluster.paused` in the local replica: one row, without a request to another node.
@@ -81,6 +89,14 @@ impl Source for Replicas {
 
     fn has_room(&self) -> bool {
         self.disk.accepting().is_ok()
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        let bytes: u64 = self.groups.status().iter().map(|status| status.log_bytes).sum();
+        let LogGrowth { last_bytes, total_bytes } = self.growth.get();
+        let total_bytes = total_bytes + bytes.saturating_sub(last_bytes);
+        self.growth.set(LogGrowth { last_bytes: bytes, total_bytes });
+        total_bytes
     }
 
     fn catch_up(&self, groups: &[GroupId]) -> Vec<Result<u64, String>> {

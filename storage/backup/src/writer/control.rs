@@ -74,6 +74,10 @@ impl Control {
         std::mem::take(&mut self.shared.lock().requests)
     }
 
+    pub(super) fn has_requests(&self) -> bool {
+        self.shared.lock().requests != Requests::default()
+    }
+
     pub(super) fn note_last_full(&self, time: Option<UnixMillis>) {
         let mut shared = self.shared.lock();
         shared.last_full = shared.last_full.max(time);

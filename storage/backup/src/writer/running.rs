@@ -3,7 +3,7 @@
 use std::{
     sync::{Arc, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use super::{Control, Writer};
@@ -13,6 +13,8 @@ use crate::{BackupError, destination::Destination};
 const NICENESS: i32 = 10;
 /// A file server that does not respond cannot be interrupted, and must not keep the node from stopping.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
+/// Time between two looks at the size of the log.
+const LOG_CHECK: Duration = Duration::from_secs(1);
 
 /// A writer that runs until this is stopped or dropped.
 pub struct Running {
@@ -35,7 +37,7 @@ impl Running {
             rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS).ok();
             loop {
                 let pause = writer.step();
-                if writer.control().sleep(pause, true).is_err() {
+                if wait(&writer, pause).is_err() {
                     break;
                 }
             }
@@ -58,6 +60,17 @@ impl Running {
     fn interrupt(&self) {
         self.control.stop();
         self.destination.cancel();
+    }
+}
+
+/// Waits for the pause to end, for a request, or for much new log.
+fn wait(writer: &Writer, pause: Duration) -> Result<(), BackupError> {
+    let start = Instant::now();
+    loop {
+        writer.control().sleep(pause.saturating_sub(start.elapsed()).min(LOG_CHECK), true)?;
+        if start.elapsed() >= pause || writer.control().has_requests() || writer.is_log_waiting() {
+            return Ok(());
+        }
     }
 }
 

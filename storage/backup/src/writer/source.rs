@@ -47,6 +47,9 @@ pub trait Source: Send {
     /// Whether the disk has room for the rows that a view keeps.
     fn has_room(&self) -> bool;
 
+    /// About how many bytes the logs of all groups have received since any fixed moment.
+    fn logged_bytes(&self) -> u64;
+
     /// For each group, an applied index that includes all that was acknowledged before the call.
     fn catch_up(&self, groups: &[GroupId]) -> Vec<Result<u64, String>>;
 

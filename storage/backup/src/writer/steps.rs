@@ -22,6 +22,8 @@ use crate::{
 const CHECK_MILLIS: u64 = 3600 * 1000;
 /// The longest pause after an error, or while the cluster is paused.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// This much new log begins a round early. The store can then purge it before it leaves memory, as without a backup.
+const ROUND_LOG_BYTES: u64 = 16 << 20;
 
 /// The writer of one store.
 pub struct Writer {
@@ -30,6 +32,8 @@ pub struct Writer {
     uplink: Uplink,
     session: Option<Session>,
     rounds: Rounds,
+    /// [`Source::logged_bytes`] at the start of the last round.
+    logged_bytes: u64,
     /// A request for a new chain that no session has taken yet.
     full: Option<UnixMillis>,
     checked: Option<UnixMillis>,
@@ -63,6 +67,7 @@ impl Writer {
             uplink,
             session: None,
             rounds: Rounds::default(),
+            logged_bytes: 0,
             full: None,
             checked: None,
             protection: None,
@@ -104,6 +109,15 @@ impl Writer {
             None => self.publish(&self.uplink.ledger.load().unwrap_or_default()),
         }
         pause
+    }
+
+    /// Whether the log has grown so much that the next step should not wait for its time.
+    pub(super) fn is_log_waiting(&self) -> bool {
+        self.session.is_some() && self.has_much_log()
+    }
+
+    fn has_much_log(&self) -> bool {
+        self.source.logged_bytes().saturating_sub(self.logged_bytes) >= ROUND_LOG_BYTES
     }
 
     fn retry_pause(&self) -> Duration {
@@ -150,8 +164,9 @@ impl Writer {
         }
         self.full = None;
         let wait = self.rounds.wait(self.settings.interval, now);
-        if wait.is_zero() {
+        if wait.is_zero() || self.has_much_log() {
             self.rounds.begin(now);
+            self.logged_bytes = self.source.logged_bytes();
             let round = session.round(&*self.source, &self.settings, now)?;
             if round.error.is_some() {
                 self.rounds.retry(self.retry_pause(), self.source.now());

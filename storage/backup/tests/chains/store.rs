@@ -37,6 +37,7 @@ struct Shared {
     logs: BTreeMap<GroupId, Log>,
     unreachable: Option<GroupId>,
     numbers: u128,
+    logged_bytes: u64,
 }
 
 #[derive(Default)]
@@ -69,10 +70,16 @@ fn account(group: GroupId) -> AccountRef {
 }
 
 impl Store {
+    /// Counts log that the tests need not write.
+    pub(crate) fn count_log(&self, bytes: u64) {
+        self.shared.lock().logged_bytes += bytes;
+    }
+
     /// With one account in each shard.
     pub(crate) fn new() -> Self {
         let logs = GROUPS.into_iter().map(|group| (group, Log::default())).collect();
-        let shared = Shared { now: UnixMillis::new(1_700_000_000_000), logs, unreachable: None, numbers: 0 };
+        let shared =
+            Shared { now: UnixMillis::new(1_700_000_000_000), logs, unreachable: None, numbers: 0, logged_bytes: 0 };
         let blobs = Arc::new(BlobStore::new(Arc::new(MemoryStore::new())));
         let store = Self { state: MemoryStore::new(), blobs, shared: Arc::new(Mutex::new(shared)) };
         store.apply(GroupId::DIRECTORY, Vec::new(), Vec::new());
@@ -174,6 +181,10 @@ impl Source for Store {
 
     fn groups(&self) -> Vec<GroupId> {
         GROUPS.to_vec()
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        self.shared.lock().logged_bytes
     }
 
     fn level(&self) -> Level {

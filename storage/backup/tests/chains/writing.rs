@@ -97,6 +97,20 @@ fn old_copy_of_the_ledger_begins_a_new_chain() {
 }
 
 #[test]
+fn much_log_begins_a_round_before_its_time() {
+    let mut world = World::running();
+    world.settings.interval = Duration::from_secs(600);
+    world.restart();
+    world.pass(10);
+    let before = world.status().restorable_until;
+    for (bytes, is_early) in [(15 << 20, false), (1 << 20, true)] {
+        world.store.count_log(bytes);
+        world.pass(10);
+        assert_eq!(world.status().restorable_until > before, is_early);
+    }
+}
+
+#[test]
 fn new_key_begins_a_new_chain() {
     let mut world = World::running();
     let old = std::mem::replace(&mut world.key, BackupKey::generate().unwrap());

@@ -38,6 +38,8 @@ ATTACHMENT_EVERY = 20
 # Per round: messages that are expunged one by one, and the sizes of the sets that are expunged at once.
 SINGLES = 100
 SETS = [500] * 3
+# Messages that one server gets before it is the other's turn.
+TURN_MESSAGES = 500
 PATIENCE_SECONDS = 300
 MIB = 1 << 20
 
@@ -104,13 +106,25 @@ class Node(servers.Securanet):
 class Phase:
     """Delivery at a fixed rate."""
 
-    sent: paced.Sent
-    cpu_milliseconds_per_message: float
+    parts: list[paced.Sent]
+    cpu_seconds: float
     peak_bytes: int
 
     @property
     def rate(self) -> float:
-        return self.sent.messages / self.sent.seconds
+        return self.messages / self.seconds
+
+    @property
+    def messages(self) -> int:
+        return sum(part.messages for part in self.parts)
+
+    @property
+    def seconds(self) -> float:
+        return sum(part.seconds for part in self.parts)
+
+    @property
+    def cpu_milliseconds_per_message(self) -> float:
+        return 1000 * self.cpu_seconds / self.messages
 
 
 class Bench:
@@ -228,51 +242,53 @@ class Bench:
             raise RuntimeError("strace has seen no read from the destination")
         yield size_row("download for one account : the backup", downloaded, total, 0.05)
 
-    def phase(
-        self, node: Node, first: int, count: int | None, is_over: Callable[[], bool], finish: Callable[[], object]
-    ) -> Phase:
-        """Sends at half the maximum rate. The CPU time includes that during `finish`."""
-        cpu = node.cpu_seconds()
-        sent = paced.send(node, itertools.islice(self.mail(first), count), self.rate_max / 2, is_over)
-        if not sent.messages:
-            raise RuntimeError("the snapshot was complete before the first message: use more messages")
-        finish()
-        return Phase(sent, 1000 * (node.cpu_seconds() - cpu) / sent.messages, node.peak_bytes())
+    def send(self, node: Node, first: int, count: int) -> paced.Sent:
+        """Sends at half the maximum rate."""
+        return paced.send(node, itertools.islice(self.mail(first), count), self.rate_max / 2)
 
     def round(self, filled: Node) -> tuple[Phase, Phase, Phase, Phase]:
-        """During a snapshot and with log archiving; then the same mail and the same pauses without a backup."""
-        node, count, pauses = self.node(copy_of=filled), self.options.messages // 2, []
-
-        def back_up() -> None:
-            began = time.monotonic()
-            node.command("backup", "run")
-            pauses.append(time.monotonic() - began)
-
+        """During a snapshot and with log archiving, and the same mail without a backup."""
+        node, plain = self.node(copy_of=filled), self.node(copy_of=filled)
         node.create_backup()
         node.start(USERS)
         with ThreadPoolExecutor(1) as pool:
             # Not until the manifest: the time after the last full pack would dilute the result.
             end = pool.submit(wait, "the snapshot is written", lambda: node.backup_bytes() >= 0.8 * self.first_bytes)
-            snapshot = self.phase(node, self.delivered, None, end.done, back_up)
+            sent = paced.send(node, self.mail(self.delivered), self.rate_max / 2, end.done)
             end.result()
-        later = self.delivered + snapshot.sent.messages
-        archiving = self.phase(node, later, count, bool, back_up)
+        if not sent.messages:
+            raise RuntimeError("the snapshot was complete before the first message: use more messages")
+        node.command("backup", "run")
+        snapshot = Phase([sent], 0, node.peak_bytes())
+        plain.start(USERS)
+        no_snapshot = Phase([self.send(plain, self.delivered, sent.messages)], 0, plain.peak_bytes())
+        archiving, no_archiving = self.take_turns(node, plain, self.delivered + sent.messages)
         discard(node)
-        node = self.node(copy_of=filled)
-        node.start(USERS)
-        no_snapshot = self.phase(node, self.delivered, snapshot.sent.messages, bool, lambda: time.sleep(pauses[0]))
-        no_archiving = self.phase(node, later, count, bool, lambda: time.sleep(pauses[1]))
-        discard(node)
+        discard(plain)
         return snapshot, archiving, no_snapshot, no_archiving
+
+    def take_turns(self, writer: Node, plain: Node, first: int) -> tuple[Phase, Phase]:
+        """Short turns, so that a slow period of the machine affects both. The CPU time includes `backup run`."""
+        nodes = (writer, plain)
+        before = [node.cpu_seconds() for node in nodes]
+        turns = range(first, first + self.options.messages // 2, TURN_MESSAGES)
+        sent = zip(*([self.send(node, turn, TURN_MESSAGES) for node in nodes] for turn in turns), strict=True)
+        writer.command("backup", "run")
+        ours, none = (
+            Phase(list(parts), node.cpu_seconds() - cpu, node.peak_bytes())
+            for node, parts, cpu in zip(nodes, sent, before, strict=True)
+        )
+        return ours, none
 
     def delivery(self, filled: Node) -> Iterator[Row]:
         rounds = [self.round(filled) for _ in range(self.options.rounds)]
         snapshot, archiving, no_snapshot, no_archiving = zip(*rounds, strict=True)
         ours, none = (median(one.cpu_milliseconds_per_message for one in some) for some in (archiving, no_archiving))
         basis = f"CPU per message {ours:.3f} ms, without {none:.3f} ms; {rates(archiving, no_archiving)}"
-        yield Row("delivery with log archiving : none", none / ours, ">=", 0.95, basis)
+        ratio = median(other.cpu_seconds / one.cpu_seconds for one, other in zip(archiving, no_archiving, strict=True))
+        yield Row("delivery with log archiving : none", ratio, ">=", 0.95, basis)
         ours, none = (median(one.rate for one in some) for some in (snapshot, no_snapshot))
-        basis = f"for {median(one.sent.seconds for one in snapshot):.1f} s; {rates(snapshot, no_snapshot)}"
+        basis = f"for {median(one.seconds for one in snapshot):.1f} s; {rates(snapshot, no_snapshot)}"
         yield Row("delivery during a snapshot : none", ours / none, ">=", 0.90, basis)
         more = [
             median(one.peak_bytes - other.peak_bytes for one, other in zip(some, others, strict=True)) / MIB
@@ -322,7 +338,7 @@ def size_row(name: str, size: int, whole: int, limit: float) -> Row:
 
 def rates(ours: tuple[Phase, ...], none: tuple[Phase, ...]) -> str:
     def describe(phases: tuple[Phase, ...]) -> str:
-        p99 = median(phase.sent.p99_milliseconds for phase in phases)
+        p99 = median(part.p99_milliseconds for phase in phases for part in phase.parts)
         return f"{median(phase.rate for phase in phases):,.0f}/s with p99 {p99:.0f} ms"
 
     return f"{describe(ours)}, without {describe(none)}"

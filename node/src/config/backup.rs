@@ -86,10 +86,19 @@ impl TryFrom<String> for Period {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        match seconds_of(&text.replace(' ', "").to_ascii_lowercase()).as_deref() {
-            Some(&[seconds]) if seconds > 0 => Ok(Self(Duration::from_secs(seconds.into()))),
-            _ => Err(format!("{text:?} is not a time; give a number above 0 and s, m, h or d, such as \"30d\"")),
-        }
+        parse_period(&text).map(Self)
+    }
+}
+
+/// Reads a time such as `30d`; not zero.
+pub(crate) fn parse_period(text: &str) -> Result<Duration, String> {
+    // Other programs take a capital M for months. As minutes, it would make all older chains expire.
+    if text.trim_end().ends_with('M') {
+        return Err(format!("{text:?} may be minutes or months: use m for minutes, or days such as \"30d\""));
+    }
+    match seconds_of(&text.replace(' ', "").to_ascii_lowercase()).as_deref() {
+        Some(&[seconds]) if seconds > 0 => Ok(Duration::from_secs(seconds.into())),
+        _ => Err(format!("{text:?} is not a time; give a number above 0 and s, m, h or d, such as \"30d\"")),
     }
 }
 
@@ -319,6 +328,14 @@ mod tests {
         let file = folder.path().join("node.toml");
         fs::write(&file, format!("data_directory = 'data'\n[backup]\n{lines}")).unwrap();
         Config::load(&file).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn period_needs_a_clear_unit_and_is_not_zero() {
+        assert_eq!(parse_period(" 30 D"), Ok(30 * DAY));
+        for text in ["", "30", "0d", "-1d", "1d,2d", "6M", "6 M "] {
+            assert!(parse_period(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -11,17 +11,14 @@ use securanet_backup::{
     prune::{Decision, Stays, decide, delete},
     read::Repository,
 };
-use securanet_gateway::{
-    clock,
-    model::{UnixMillis, policy::seconds_of},
-};
+use securanet_gateway::{clock, model::UnixMillis};
 
 use super::{
     list::closed,
     repository::{open, progress},
 };
 use crate::{
-    config::backup::Backup,
+    config::backup::{Backup, parse_period},
     moment,
     terminal::{confirm, say},
 };
@@ -32,7 +29,7 @@ const DAY_MILLIS: u64 = 86_400_000;
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
     /// How far back times must stay restorable, such as 30d. Default: `keep` of `[backup]`.
-    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    #[arg(long, value_name = "TIME", value_parser = parse_period)]
     keep: Option<Duration>,
     /// Only show what would be deleted.
     #[arg(long)]
@@ -40,13 +37,6 @@ pub(crate) struct Prune {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
-}
-
-fn parse_keep(text: &str) -> Result<Duration, String> {
-    match seconds_of(&text.replace(' ', "").to_ascii_lowercase()).as_deref() {
-        Some(&[seconds]) if seconds > 0 => Ok(Duration::from_secs(seconds.into())),
-        _ => Err("give a number above 0 and s, m, h or d, such as 30d".to_owned()),
-    }
 }
 
 /// Shows what happens to each chain, and deletes the expired ones.
@@ -120,18 +110,5 @@ fn lock_end(protection: &Protection, stored: Option<UnixMillis>) -> Option<UnixM
             Some(stored?.plus_millis(u64::from(*days) * DAY_MILLIS))
         }
         Protection::Directory | Protection::Unlocked | Protection::Unknown(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retention_needs_a_unit_and_is_not_zero() {
-        assert_eq!(parse_keep(" 30 D"), Ok(Duration::from_secs(30 * 86_400)));
-        for text in ["", "30", "0d", "-1d", "1d,2d"] {
-            assert!(parse_keep(text).is_err(), "{text}");
-        }
     }
 }

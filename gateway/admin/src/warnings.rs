@@ -21,8 +21,6 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Warnings about role addresses, and addresses in one warning.
 const SHOWN_MAX: usize = 3;
-const PAUSED: &str = "the policy cluster.paused is on: nothing is purged, backed up or synchronised; after a restore, end \
-                      the pause with `securanet backup resume`";
 
 /// Status of a node, with warnings about the settings of its cluster.
 #[derive(Serialize, ToSchema)]
@@ -48,11 +46,10 @@ pub(crate) struct Review {
 
 impl Review {
     pub(crate) async fn read(client: &StoreClient) -> Self {
-        let (hiding, postmasters, deleted, is_paused) = tokio::join!(
+        let (hiding, postmasters, deleted) = tokio::join!(
             in_time(client.hiding_addresses()),
             in_time(postmasters::all(client, Freshness::Any)),
-            in_time(DeletedUsage::read(client)),
-            in_time(client.is_paused(Freshness::Any))
+            in_time(DeletedUsage::read(client))
         );
         let mut warnings = match hiding {
             Ok(addresses) => Vec::from_iter(hidden_clients(&addresses)),
@@ -64,11 +61,6 @@ impl Review {
         }
         if let Err(why) = &deleted {
             warnings.push(format!("the size of deleted mail is not known: {why}"));
-        }
-        match is_paused {
-            Ok(true) => warnings.push(PAUSED.to_owned()),
-            Ok(false) => {}
-            Err(why) => warnings.push(format!("it is not known whether the cluster is paused: {why}")),
         }
         Self { warnings, postmasters: postmasters.ok(), deleted: deleted.ok().flatten() }
     }

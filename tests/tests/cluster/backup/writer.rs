@@ -105,6 +105,7 @@ fn backup_starts_after_its_faults_and_continues_after_restarts() -> anyhow::Resu
 
     store.command("policy set cluster.paused true")?;
     await_problem(&gateway, "securanet backup resume");
+    ensure!(!json_of(&gateway, "status --json")?["warnings"].to_string().contains("pause"), "it is said once");
     ensure!(refusal(&gateway, &["backup", "run"])?.contains("backups are paused"));
     ensure!(store.command("backup resume")?.starts_with("resumed"));
     ensure!(store.command("backup resume")?.contains("not paused"));

@@ -1,4 +1,4 @@
-//! Gives `securanet --version` the commit that was built.
+//! Gives `securanet --version` the commit that was built, and makes development builds smaller.
 //!
 //! Development builds have none, or each commit would build the binary again. `SECURANET_COMMIT` names it where there is
 //! no git repository; an empty value means none.
@@ -6,6 +6,7 @@
 use std::{
     env, fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 /// Characters of a commit's hash, as in `git log --oneline`, with some to spare.
@@ -20,6 +21,20 @@ fn main() {
     let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
     let version = if commit.is_empty() { version } else { format!("{version} ({commit})") };
     println!("cargo:rustc-env=SECURANET_VERSION={version}");
+    // Unoptimised code has megabytes of relocations. A release keeps their plain form, which every glibc can load.
+    if !is_release && loads_packed_relocations() {
+        println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
+}
+
+/// Whether the binary is for this machine, and that has glibc 2.36 or later.
+fn loads_packed_relocations() -> bool {
+    let version = || {
+        let printed = String::from_utf8(Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout).ok()?;
+        let mut numbers = printed.trim().strip_prefix("glibc ")?.split('.').map(|number| number.parse::<u32>().ok());
+        Some((numbers.next()??, numbers.next()??))
+    };
+    env::var("HOST").ok() == env::var("TARGET").ok() && version() >= Some((2, 36))
 }
 
 /// The commit that is checked out, read without the program git, which cargo does not need either.

@@ -45,7 +45,7 @@ fn check_later_features(server: &Server) {
 fn contacts_sources_bans_and_quarantine_of_earlier_releases_are_readable() {
     run_in_namespace(|| {
         let mut folders: Vec<_> = fs::read_dir(FIXTURES).unwrap().map(|entry| entry.unwrap().path()).collect();
-        folders.retain(|folder| !MAIL_ONLY.iter().any(|name| folder.ends_with(name)));
+        folders.retain(|folder| folder.is_dir() && !MAIL_ONLY.iter().any(|name| folder.ends_with(name)));
         assert!(!folders.is_empty());
         for folder in folders {
             let fixture = Fixture::read(&folder).unwrap();

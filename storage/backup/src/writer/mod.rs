@@ -52,7 +52,7 @@ pub struct Settings {
     pub bytes_per_second: Option<u64>,
 }
 
-/// The state of a writer. Stores send it to each other, so fields are only appended.
+/// The state of a writer.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Status {
     /// The newest time that can be restored for all groups; none before the first complete snapshot.

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use securanet_blob::BlobStore;
+use securanet_blob::{BlobError, BlobStore};
 use securanet_engine::Space;
 use securanet_kv::{KeyValue, Read};
 use securanet_model::{
@@ -95,19 +95,34 @@ pub fn restore(
         report(Step::Blobs(group));
         restored.positions.insert(group, replay.position());
         for_blobs(&**state, replay.space(), |page| {
-            let mut absent = page.to_vec();
-            // A blob with a damaged header is written again.
-            absent.retain(|blob| !blobs.contains(*blob).unwrap_or(false));
+            let absent = absent_from(blobs, page.iter().copied(), |blob| *blob)?;
             restored.lost_blobs.extend(replay.copy_blobs(&absent, blobs, now)?);
             Ok(())
         })?;
     }
     // Several groups may name a blob, and another one may have provided it.
-    restored.lost_blobs.retain(|lost| !blobs.contains(lost.blob).unwrap_or(false));
+    restored.lost_blobs = absent_from(blobs, restored.lost_blobs, |lost| lost.blob)?;
     restored.lost_blobs.sort_by_key(|lost| lost.blob);
     restored.lost_blobs.dedup_by_key(|lost| lost.blob);
     blobs.sync()?;
     Ok(restored)
+}
+
+/// The items whose blobs the store lacks. A blob with a damaged header counts as missing, so that it is written again.
+fn absent_from<T>(
+    blobs: &BlobStore,
+    items: impl IntoIterator<Item = T>,
+    blob_of: impl Fn(&T) -> BlobId,
+) -> Result<Vec<T>, BackupError> {
+    let mut absent = Vec::new();
+    for item in items {
+        match blobs.contains(blob_of(&item)) {
+            Ok(true) => {}
+            Ok(false) | Err(BlobError::Damaged { .. }) => absent.push(item),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(absent)
 }
 
 /// Replays targets until they have these deliveries; returns how many each one lacks at its end.

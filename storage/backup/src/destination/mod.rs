@@ -10,7 +10,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use securanet_model::UnixMillis;
-use serde::{Deserialize, Serialize};
 
 pub use self::{
     directory::Directory,
@@ -38,7 +37,7 @@ pub struct Object {
 }
 
 /// How the storage protects new objects from the writer's own credentials.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Protection {
     /// A directory: only its file server can know.
     Directory,

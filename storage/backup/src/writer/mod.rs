@@ -20,7 +20,6 @@ mod steps;
 use std::time::Duration;
 
 use securanet_model::UnixMillis;
-use serde::{Deserialize, Serialize};
 
 pub use self::{
     control::{Control, FullRefused},
@@ -53,7 +52,7 @@ pub struct Settings {
 }
 
 /// The state of a writer.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Status {
     /// The newest time that can be restored for all groups; none before the first complete snapshot.
     pub restorable_until: Option<UnixMillis>,

@@ -106,9 +106,20 @@ impl Writer {
         });
         match &self.session {
             Some(session) => self.publish(&session.saved),
-            None => self.publish(&self.uplink.ledger.load().unwrap_or_default()),
+            None => self.publish_ledger(),
         }
         pause
+    }
+
+    /// If the ledger cannot be read, the last status stays, with any damage that it names.
+    fn publish_ledger(&self) {
+        match self.uplink.ledger.load() {
+            Ok(saved) => self.publish(&saved),
+            Err(error) => {
+                let control = &self.uplink.control;
+                control.publish(Status { error: Some(error.to_string()), ..control.status() });
+            }
+        }
     }
 
     /// Whether the log has grown so much that the next step should not wait for its time.

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod faulty;
+mod ledger;
 mod pruning;
 mod restoring;
 mod store;

@@ -93,7 +93,9 @@ impl HeldViews {
             return Err(unavailable("has not caught up since its start"));
         }
         let mut views = self.0.lock();
-        let (view, space) = group.replica.view();
+        // If a snapshot is installed between the two, the generation in the view differs.
+        let space = group.replica.space();
+        let view = group.replica.kv().snapshot_for_copying();
         if group.replica.is_missing_blobs() {
             return Err(unavailable("is missing message parts"));
         }

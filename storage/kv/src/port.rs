@@ -251,6 +251,11 @@ pub trait KeyValue: Read + 'static {
     /// The current state of the store, unaffected by later writes. O(1).
     fn snapshot(&self) -> Box<dyn Read>;
 
+    /// A snapshot that is read once from end to end. Its scans leave the cache to the rows that are in use.
+    fn snapshot_for_copying(&self) -> Box<dyn Read> {
+        self.snapshot()
+    }
+
     /// Adds rows (ascending, distinct keys) as durable data, bypassing the log: all of them or none. They replace rows
     /// with the same keys. Used for snapshots from other replicas.
     ///

@@ -275,6 +275,10 @@ impl KeyValue for RocksStore {
         Box::new(RocksSnapshot::new(self.db.clone(), self.path.clone()))
     }
 
+    fn snapshot_for_copying(&self) -> Box<dyn Read> {
+        Box::new(RocksSnapshot::new(self.db.clone(), self.path.clone()).without_caching())
+    }
+
     fn ingest(&self, rows: &mut dyn Iterator<Item = Row>) -> Result<(), KvError> {
         ingest::ingest(self, rows)
     }

@@ -30,6 +30,8 @@ self_cell!(
 pub(super) struct RocksSnapshot {
     pinned: Pinned,
     path: StorePath,
+    /// Whether scans add the blocks that they read to the cache.
+    fills_cache: bool,
 }
 
 impl RocksSnapshot {
@@ -40,7 +42,11 @@ impl RocksSnapshot {
             read.set_snapshot(&snapshot);
             View { read, snapshot }
         });
-        Self { pinned, path }
+        Self { pinned, path, fills_cache: true }
+    }
+
+    pub(super) fn without_caching(self) -> Self {
+        Self { fills_cache: false, ..self }
     }
 }
 
@@ -57,8 +63,46 @@ impl Read for RocksSnapshot {
         if is_empty(range) {
             return Ok(());
         }
+        let mut options = bounded(range);
+        options.fill_cache(self.fills_cache);
         self.pinned
-            .with_dependent(|_, view| walk(view.snapshot.raw_iterator_opt(bounded(range)), direction, each))
+            .with_dependent(|_, view| walk(view.snapshot.raw_iterator_opt(options), direction, each))
             .map_err(|error| self.path.error(&error))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a panic in a test is the failure")]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::{
+        port::{Durability, KeyValue, WriteBatch},
+        rocks::{Profile, RocksStore},
+    };
+
+    #[test]
+    fn scan_for_a_copy_adds_no_rows_to_the_cache() {
+        const ROWS: usize = 10_000;
+        let directory = TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), Profile::state()).unwrap();
+        let mut batch = WriteBatch::new();
+        (0..ROWS).for_each(|number| batch.put(number.to_be_bytes(), [7; 100]));
+        store.write(batch, Durability::Volatile).unwrap();
+        store.flush().unwrap();
+
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let blocks_read = |view: Box<dyn Read>| {
+            let mut counted = PerfContext::default();
+            counted.reset();
+            assert_eq!(view.scan(&KeyRange::new([], [0xff]), Direction::Forward, usize::MAX).unwrap().len(), ROWS);
+            counted.metric(PerfMetric::BlockReadCount)
+        };
+        let counts = [store.snapshot_for_copying(), store.snapshot(), store.snapshot()].map(blocks_read);
+        set_perf_stats(PerfStatsLevel::Disable);
+        let [copy, first, second] = counts;
+        assert!(copy > 100 && first > 100 && second == 0, "{counts:?}");
     }
 }

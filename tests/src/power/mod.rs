@@ -133,7 +133,11 @@ impl Disk {
             ensure!(start.elapsed() < UNMOUNT_PATIENCE, "{} is still in use", self.path().display());
             std::thread::sleep(Duration::from_millis(20));
         }
-        Ok(session.join()?)
+        match session.join() {
+            // A thread that was receiving a request during the unmount gets this instead of ENODEV.
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionAborted => Ok(()),
+            ended => Ok(ended?),
+        }
     }
 
     /// The mount point.

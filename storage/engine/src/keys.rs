@@ -199,6 +199,12 @@ pub enum Table {
     /// `account u64`, in the directory group: a removed account, and what its recovery restores.
     RemovedAccount = 0x5d,
 
+    // ---- Placements and moves: directory/placement/, moves/.
+    /// `kind u8 | fields`, in the directory group: placements, shards and the rules of sources.
+    Placement = 0x5e,
+    /// `kind u8 | fields`, in any group: moves of accounts, and the redirects that they leave.
+    Move = 0x5f,
+
     // ---- Outbound queue: queue/outbound/; the records are in its rows.rs.
     /// No field: the next numbers, the depths, and the earliest time of each line of the timeline.
     OutboundCounters = 0x70,

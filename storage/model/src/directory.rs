@@ -10,6 +10,7 @@ use crate::{
     level::Level,
     lifecycle::{EnrolmentSecret, Lifecycle, LifecycleCommand},
     nodes::{Authority, JoinToken, Node, NodeFacts, NodeName, NodeState, SiteName},
+    placement::{PlacementAnswer, PlacementCommand, PlacementQuery},
     policy::{self, PolicyError, Scope},
     properties::{Messages, Properties},
     protection::{ProtectionAnswer, ProtectionCommand, ProtectionQuery},
@@ -415,6 +416,8 @@ pub enum DirectoryCommand {
         /// Whether it is added.
         is_member: bool,
     },
+    /// Changes placements or shards.
+    Placement(PlacementCommand),
 }
 
 impl DirectoryCommand {
@@ -424,6 +427,7 @@ impl DirectoryCommand {
             Self::Lifecycle(command) => command.properties(),
             Self::Source(command) => command.properties(),
             Self::Protection(command) => command.properties(),
+            Self::Placement(command) => command.properties(),
             Self::SetListMember { .. } => Properties::new(Level::LIST_MEMBERS, Messages::None),
             Self::Initialise { .. }
             | Self::CreateDomain { .. }
@@ -656,6 +660,8 @@ pub enum DirectoryQuery {
     Protection(ProtectionQuery),
     /// What has changed.
     Changes(ChangesQuery),
+    /// About placements and shards.
+    Placement(PlacementQuery),
 }
 
 /// A local account that an address resolves to.
@@ -812,4 +818,6 @@ pub enum DirectoryAnswer {
     Protection(Box<ProtectionAnswer>),
     /// To `Changes`.
     Changes(ChangesAnswer),
+    /// To `Placement`.
+    Placement(PlacementAnswer),
 }

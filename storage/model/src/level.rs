@@ -72,6 +72,10 @@ impl Level {
     pub const DELETED_MAIL: Self = Self::SEVENTH;
     /// The policy [`crate::policy::CLUSTER_PAUSED`].
     pub const PAUSE: Self = Self::SEVENTH;
+    /// [`crate::placement`] and its policies.
+    pub const PLACEMENTS: Self = Self::SEVENTH;
+    /// Moves of accounts between shards.
+    pub const MOVES: Self = Self::SEVENTH;
 
     /// A level by its number.
     #[must_use]

@@ -25,6 +25,7 @@ pub mod literal;
 pub mod mailbox;
 pub mod nodes;
 pub mod outbound;
+pub mod placement;
 pub mod policy;
 pub mod properties;
 pub mod protection;

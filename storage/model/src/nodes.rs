@@ -98,6 +98,16 @@ label! {
     /// A source's name, in the same format as a node's.
     SourceName, "a source"
 }
+label! {
+    /// A placement's name, in the same format as a node's.
+    PlacementName, "a placement"
+}
+
+impl Default for PlacementName {
+    fn default() -> Self {
+        Self(crate::placement::DEFAULT.to_owned())
+    }
+}
 
 /// Reason why a text is not a label.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

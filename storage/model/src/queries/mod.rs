@@ -37,14 +37,15 @@ mod deleted;
 mod directory;
 mod group;
 mod outbound;
+mod placement;
 mod protection;
 mod queue;
 mod screening;
 mod source;
 
 pub use self::{
-    account::*, books::*, changes::*, deleted::*, directory::*, group::*, outbound::*, protection::*, queue::*,
-    screening::*, source::*,
+    account::*, books::*, changes::*, deleted::*, directory::*, group::*, outbound::*, placement::*, protection::*,
+    queue::*, screening::*, source::*,
 };
 
 /// A query of the enum `Q` whose answer is a `T`.

@@ -102,7 +102,8 @@ impl Settings {
     pub(crate) fn openraft(&self, group: GroupId) -> Result<Config, RaftError> {
         let config = Config {
             cluster_name: format!("group-{group}"),
-            heartbeat_interval: self.timing.heartbeat_millis,
+            // Not the interval, since this crate triggers heartbeats: their timeout, and five of openraft's ticks.
+            heartbeat_interval: self.timing.heartbeat_timeout_millis(),
             // Triggered by this crate: see `heartbeat`.
             enable_heartbeat: false,
             election_timeout_min: self.timing.election_millis.start,
@@ -121,7 +122,7 @@ impl Settings {
     }
 }
 
-/// Timing of heartbeats and elections, for round trips of up to 120 ms; the same on every node of a cluster, because
+/// Timing of heartbeats and elections, for round trips of up to 300 ms; the same on every node of a cluster, because
 /// the upper election timeout is also the leader's lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Timing {
@@ -133,9 +134,19 @@ pub struct Timing {
     pub probe_millis: u64,
 }
 
+impl Timing {
+    /// How long a heartbeat waits for its response. The next one is sent only then, so a leader's lease must last for
+    /// two round trips: a later response would not keep it. Below the election timeout, as openraft requires.
+    fn heartbeat_timeout_millis(&self) -> u64 {
+        let useful = (self.election_millis.end / 2).min(self.election_millis.start.saturating_sub(1));
+        useful.min(self.heartbeat_millis.saturating_mul(2)).max(self.heartbeat_millis)
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
-        Self { heartbeat_millis: 250, election_millis: 600..900, probe_millis: 2500 }
+        // An election starts at a tick of openraft, up to 91 ms late; the lower bound makes up for that.
+        Self { heartbeat_millis: 250, election_millis: 550..900, probe_millis: 2500 }
     }
 }
 

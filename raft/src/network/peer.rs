@@ -69,10 +69,10 @@ impl Peer {
         option: &RPCOption,
         asked: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, Unreachable<TypeConfig>> {
-        match timeout(option.soft_ttl(), asked).await {
+        match timeout(option.hard_ttl(), asked).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(self.unreachable(cause(&status))),
-            Err(_) => Err(self.unreachable(format!("no reply within {} ms", option.soft_ttl().as_millis()))),
+            Err(_) => Err(self.unreachable(format!("no reply within {} ms", option.hard_ttl().as_millis()))),
         }
     }
 

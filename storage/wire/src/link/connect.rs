@@ -12,13 +12,17 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::{AdmissionCheck, Credentials, Identity, LinkError, NodeName, addresses::Addresses, error::explain, level};
 
-/// A node that does not respond within this time is tried again later: two round trips on the slowest supported link,
-/// 120 ms, plus the delay of a busy machine. The lookup of its name does not count.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
+/// A node that does not respond within this time is tried again later: two round trips on the longest supported link,
+/// 300 ms, plus the delay of a queue or a busy machine. The lookup of its name does not count.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval of HTTP/2 pings, and time to wait for their replies.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 const PING_INTERVAL_SELDOM: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for the reply to a ping that waits behind content: two windows of a stream at 128 kbit/s.
+pub(crate) const PING_TIMEOUT_BEHIND_CONTENT: Duration = Duration::from_secs(150);
+/// Such a connection is broken when TCP gets no acknowledgement for this long.
+const UNACKNOWLEDGED_MILLIS_MAX: u32 = 10_000;
 /// Bytes that the peer may send ahead, per stream and per connection: a megabyte takes 80 ms at 100 Mbit/s.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
@@ -62,13 +66,23 @@ pub enum Pings {
     /// At a low rate while requests are active, because they have their own deadlines and frequent pings would cost
     /// more than the traffic.
     Seldom,
+    /// Like [`Self::Seldom`], on a connection whose content may fill a narrow link. A ping waits behind that content,
+    /// so the connection counts as alive while TCP gets acknowledgements.
+    BehindContent,
 }
 
 impl Pings {
     const fn interval(self) -> Duration {
         match self {
             Self::Always | Self::WhileBusy => PING_INTERVAL,
-            Self::Seldom => PING_INTERVAL_SELDOM,
+            Self::Seldom | Self::BehindContent => PING_INTERVAL_SELDOM,
+        }
+    }
+
+    const fn timeout(self) -> Duration {
+        match self {
+            Self::Always | Self::WhileBusy | Self::Seldom => PING_TIMEOUT,
+            Self::BehindContent => PING_TIMEOUT_BEHIND_CONTENT,
         }
     }
 }
@@ -129,7 +143,7 @@ impl Link {
         // The URI is used in request headers only; the certificate identifies the peer.
         let endpoint = level::announce(Endpoint::from_static("http://node.securanet.internal"))
             .http2_keep_alive_interval(pings.interval())
-            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_timeout(pings.timeout())
             .keep_alive_while_idle(pings == Pings::Always)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
@@ -140,6 +154,9 @@ impl Link {
             let (link, address, expect, found) = dialled.clone();
             async move {
                 let (stream, identity) = dial(&link, &address, &expect).await?;
+                if pings == Pings::BehindContent {
+                    limit_unacknowledged(stream.get_ref().0, UNACKNOWLEDGED_MILLIS_MAX);
+                }
                 found.store(Some(Arc::new(identity)));
                 Ok::<_, LinkError>(TokioIo::new(stream))
             }
@@ -159,6 +176,13 @@ impl Peer {
     #[must_use]
     pub fn node(&self) -> Option<NodeName> {
         self.found.load().as_ref().map(|identity| identity.node.clone())
+    }
+}
+
+/// Has the kernel close a connection whose bytes no longer arrive, however slowly they did before.
+pub(crate) fn limit_unacknowledged(tcp: &TcpStream, millis_max: u32) {
+    if let Err(error) = rustix::net::sockopt::set_tcp_user_timeout(tcp, millis_max) {
+        tracing::warn!(%error, "TCP timeout not set, a broken connection is noticed late");
     }
 }
 

@@ -35,16 +35,18 @@ use tonic::{
 
 use super::{
     Credentials, Identity, LinkError, NodeName,
-    connect::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
+    connect::{CONNECTION_WINDOW_BYTES, PING_TIMEOUT_BEHIND_CONTENT, STREAM_WINDOW_BYTES, limit_unacknowledged},
     error::explain,
     level::level_of,
 };
 
 /// Time limit for a handshake. Nodes are close to each other, so a slower peer is not a node.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The client side notices a broken connection first; these pings detect clients that disappeared.
+/// The client side notices a broken connection first; these pings detect clients that disappeared, because TCP
+/// gets no acknowledgement for them.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
-const PING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than at the client: this side sends blobs, which fill the queues of a narrow link.
+const UNACKNOWLEDGED_MILLIS_MAX: u32 = 30_000;
 /// Calls cancelled before they were started; each takes some hundred bytes until then.
 const RESET_STREAMS_MAX: usize = 4096;
 /// Connections and requests of joining nodes, which have no certificate yet: operators join one node at a time.
@@ -217,7 +219,7 @@ fn admitted(admits: &AdmissionCheck, requires: &RequiredLevel, request: Request<
 fn server(streams_max: u32) -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT_BEHIND_CONTENT))
         .max_concurrent_streams(streams_max)
         // Nodes cancel many calls at once when their deadlines pass together; this is not an attack.
         .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
@@ -285,6 +287,7 @@ impl Acceptor {
     async fn accept(&self, stream: TcpStream, address: SocketAddr) -> Result<(), String> {
         let permit = self.all.clone().try_acquire_owned().map_err(|_| "too many connections from nodes".to_owned())?;
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
+        limit_unacknowledged(&stream, UNACKNOWLEDGED_MILLIS_MAX);
         let stream = TlsAcceptor::from(self.credentials.server()).accept(stream).await;
         let stream = stream.map_err(|error| explain(&error))?;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);

@@ -34,6 +34,7 @@ use super::{
     frame_queue::{FrameItem, FrameLimits, FrameQueue},
     gather_time,
     packing::{Outgoing, PeerSupport},
+    quality::{Quality, slowest_transfer},
 };
 use crate::runtime::AbortOnDrop;
 
@@ -53,14 +54,14 @@ const SESSION_REPLIES_MAX: usize = 256;
 const FRAME_BYTES: usize = 1024 * 1024;
 /// Appends that share a frame.
 const FRAME_APPENDS_MAX: usize = 1024;
-/// A stream that is not established by then has failed.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A stream that is not established by then has failed. With a new connection it takes three round trips.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// A stream without any response for this long has failed, and its sessions end.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// A session without a response of its own for this long ends, whatever the stream does: its response is lost.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
-/// The sender does not see how much of a frame has been sent, so it allows for the slowest link that is still useful.
-const SLOWEST_BYTES_PER_SECOND: usize = 128 * 1024;
+/// On a narrow link, appends may wait this much longer, behind snapshots and blobs.
+const NARROW_DELAY: Duration = Duration::from_secs(30);
 
 /// The stream of a class to a node; opened when needed, and again after it has ended.
 pub(super) struct Link {
@@ -77,6 +78,7 @@ struct Connection {
     room: Arc<Semaphore>,
     support: PeerSupport,
     sessions: Arc<Sessions>,
+    quality: Arc<Quality>,
     _task: AbortOnDrop,
 }
 
@@ -92,15 +94,23 @@ struct Sessions(Mutex<State>);
 struct State {
     last: u64,
     open: HashMap<u64, mpsc::Sender<Outcome>>,
-    /// The time of the last response, or the latest time at which the last frame has been sent.
+    /// The time of the last response, or of the last frame.
     last_activity: Instant,
+    /// Bytes of entries that the sessions wait for a response to.
+    unanswered_bytes: usize,
     /// Why the stream has ended.
     ended: Option<String>,
 }
 
 impl Sessions {
     fn new() -> Self {
-        Self(Mutex::new(State { last: 0, open: HashMap::new(), last_activity: Instant::now(), ended: None }))
+        Self(Mutex::new(State {
+            last: 0,
+            open: HashMap::new(),
+            last_activity: Instant::now(),
+            unanswered_bytes: 0,
+            ended: None,
+        }))
     }
 
     fn note_activity(&self, at: Instant) {
@@ -179,6 +189,8 @@ impl Link {
         let frame = FrameLimits { items_max: FRAME_APPENDS_MAX, bytes_max: FRAME_BYTES, gather: gather_time(class) };
         let frames = frames(FrameQueue::new(queue, frame), sessions.clone(), network.node().to_owned(), packing, ask);
         let open_sessions = sessions.clone();
+        let quality = network.quality(&node);
+        let is_narrow = quality.measured().is_narrow();
         let task = tokio::spawn(async move {
             let take = |reply: AppendReply| match reply.outcome {
                 Outcome::Clock { asked, wall, right } => network.clocks().note_response(&node, asked, wall, right),
@@ -190,29 +202,38 @@ impl Link {
                     network.reachability().note_reachable(&node);
                 }
             };
-            let why = run(client, class, frames, &take, &peer_support, on_response).await;
+            let begin_timeout = if is_narrow && !is_votes { BEGIN_TIMEOUT + NARROW_DELAY } else { BEGIN_TIMEOUT };
+            let why =
+                run(client, Opening { class, time_limit: begin_timeout }, frames, &take, &peer_support, on_response)
+                    .await;
             if is_votes {
                 network.note_unreachable(&node, &why);
             }
             open_sessions.end(why);
         });
-        let connection = Arc::new(Connection { outgoing, room, support, sessions, _task: AbortOnDrop(task) });
+        let connection = Arc::new(Connection { outgoing, room, support, sessions, quality, _task: AbortOnDrop(task) });
         *standing = Some(connection.clone());
         Ok(connection)
     }
 }
 
+/// Which stream is opened, and how long that may take.
+struct Opening {
+    class: PeerClass,
+    time_limit: Duration,
+}
+
 /// Opens the stream and distributes its responses until it ends; returns why it ended.
 async fn run(
     mut client: Client,
-    class: PeerClass,
+    opening: Opening,
     frames: impl Stream<Item = proto::AppendFrame> + Send + 'static,
     take: &impl Fn(AppendReply),
     support: &PeerSupport,
     on_response: impl Fn(),
 ) -> String {
-    let begun = timeout(BEGIN_TIMEOUT, async {
-        match class {
+    let begun = timeout(opening.time_limit, async {
+        match opening.class {
             PeerClass::Votes => client.heartbeat(frames).await,
             _ => client.append(frames).await,
         }
@@ -220,7 +241,7 @@ async fn run(
     let mut replies = match begun.await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return cause(&status),
-        Err(_) => return format!("no connection within {} s", BEGIN_TIMEOUT.as_secs()),
+        Err(_) => return format!("no connection within {} s", opening.time_limit.as_secs()),
     };
     loop {
         match replies.message().await {
@@ -295,11 +316,9 @@ fn frames(
         // The last frame has been sent.
         frames.rooms.clear();
         let mut frame = AppendFrame::default();
-        let mut bytes = 0;
         while frame.appends.is_empty() && frame.forwarded_requests.is_empty() {
             let mut waiting = frames.queue.next().await?;
             waiting.retain(|waiting| frames.sessions.is_open(waiting.session()));
-            bytes = waiting.iter().map(FrameItem::bytes).sum::<usize>();
             for waiting in waiting {
                 match waiting {
                     Waiting::Append { append, room } => {
@@ -310,8 +329,7 @@ fn frames(
                 }
             }
         }
-        let takes = Duration::from_millis((bytes * 1000 / SLOWEST_BYTES_PER_SECOND) as u64);
-        frames.sessions.note_activity(Instant::now() + takes);
+        frames.sessions.note_activity(Instant::now());
         (frame.node, frame.clock_asked) = (frames.node.take(), (frames.ask)());
         let frame = frame_to_wire(frame, &mut frames.repeated);
         let packed = frames.outgoing.frame(frame);
@@ -325,6 +343,8 @@ pub(super) struct Session {
     id: u64,
     connection: Arc<Connection>,
     replies: mpsc::Receiver<Outcome>,
+    /// Its part of the unanswered bytes of the stream.
+    unanswered_bytes: usize,
 }
 
 impl Session {
@@ -337,11 +357,24 @@ impl Session {
             state.open.insert(id, answers);
         }
         drop(state);
-        Self { id, connection, replies }
+        Self { id, connection, replies, unanswered_bytes: 0 }
     }
 
     pub(super) fn id(&self) -> u64 {
         self.id
+    }
+
+    pub(super) fn is_narrow(&self) -> bool {
+        self.connection.quality.measured().is_narrow()
+    }
+
+    /// Sets the bytes of entries that this session waits for a response to.
+    pub(super) fn set_unanswered(&mut self, bytes: usize) {
+        if bytes != self.unanswered_bytes {
+            let mut state = self.connection.sessions.0.lock();
+            state.unanswered_bytes = state.unanswered_bytes + bytes - self.unanswered_bytes;
+            self.unanswered_bytes = bytes;
+        }
     }
 
     /// Sends an append; waits while too much is queued.
@@ -368,16 +401,24 @@ impl Session {
     }
 
     /// Completes when no response can be expected any more to what was sent, or last answered, at this time.
+    ///
+    /// The sender does not see how much has arrived, so it allows for the slowest supported link: repeating appends
+    /// that are still on their way would fill that link. A broken connection ends the stream earlier.
     pub(super) fn no_reply(&self, since: Instant) -> impl Future<Output = ()> + Send + use<> {
         let sessions = self.connection.sessions.clone();
+        let quality = self.connection.quality.clone();
         async move {
+            sleep_until(since + TIMEOUT).await;
             loop {
                 let last_activity = sessions.0.lock().last_activity;
-                let until = (last_activity.max(since) + TIMEOUT).min(since + SESSION_TIMEOUT);
+                let transfer = slowest_transfer(sessions.0.lock().unanswered_bytes);
+                let delay = if quality.measured().is_narrow() { NARROW_DELAY } else { Duration::ZERO };
+                let until = (last_activity.max(since) + TIMEOUT).min(since + SESSION_TIMEOUT) + transfer + delay;
                 if until <= Instant::now() {
                     return;
                 }
-                sleep_until(until).await;
+                // The allowance shrinks when other sessions get their responses.
+                sleep_until(until.min(Instant::now() + TIMEOUT)).await;
             }
         }
     }
@@ -397,6 +438,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.set_unanswered(0);
         self.connection.sessions.0.lock().open.remove(&self.id);
     }
 }

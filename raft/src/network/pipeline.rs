@@ -2,7 +2,8 @@
 //!
 //! openraft provides a stream of requests that lasts as long as it leads, and expects the responses in order. Requests
 //! are sent as long as the window has room, so a commit takes one round trip however many are in flight. The pipeline
-//! fails when something is in flight and the link has received no response for two seconds ([`TIMEOUT`]).
+//! fails when something is in flight and the link has received no response for two seconds ([`TIMEOUT`]), plus the
+//! time that its bytes take on the slowest supported link.
 //!
 //! After the first request, one without entries only announces a commit. It is answered only if it is refused: a
 //! response would repeat the previous one, and cost both nodes as much as that for an entry.
@@ -30,6 +31,8 @@ use crate::types::{TypeConfig, Vote};
 pub(crate) const WINDOW_REQUESTS: usize = 64;
 /// Bytes of entries in flight (a larger request is sent alone): what 100 Mbit/s carry in a round trip of 320 ms.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// The same on a narrow link, which all groups share.
+const NARROW_WINDOW_BYTES: usize = 8 * 1024;
 
 type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -163,8 +166,9 @@ where
     }
 
     async fn wait(&mut self) -> Event {
+        let window_bytes = if self.session.is_narrow() { NARROW_WINDOW_BYTES } else { WINDOW_BYTES };
         let has_room =
-            self.under_way.is_empty() || self.under_way.len() < WINDOW_REQUESTS && self.bytes_under_way < WINDOW_BYTES;
+            self.under_way.is_empty() || self.under_way.len() < WINDOW_REQUESTS && self.bytes_under_way < window_bytes;
         let waits = !self.under_way.is_empty();
         let no_reply = self.session.no_reply(self.since);
         let next = async {
@@ -186,6 +190,7 @@ where
         let bytes = append.entries_bytes();
         self.under_way.push_back((self.acks.mark(), bytes));
         self.bytes_under_way += bytes;
+        self.session.set_unanswered(self.bytes_under_way);
         self.send(append).await?;
         if self.under_way.len() == 1 {
             self.since = Instant::now();
@@ -222,6 +227,7 @@ where
         match self.under_way.pop_front() {
             Some((sent, bytes)) => {
                 self.bytes_under_way -= bytes;
+                self.session.set_unanswered(self.bytes_under_way);
                 if matches!(answer, Ok(Ok(_))) {
                     self.acks.note(&self.vote, self.route.target, sent);
                 }

@@ -1,18 +1,34 @@
 //! Logs when another node becomes unreachable and when it is reachable again: one line each, however many heartbeats
 //! fail in between.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-/// The unreachable nodes. Clones share the set.
-#[derive(Clone, Default)]
-pub(super) struct Reachability(Arc<Mutex<BTreeSet<String>>>);
+use super::quality::Qualities;
+
+/// The unreachable nodes, and the links to all nodes.
+#[derive(Default)]
+pub(super) struct Reachability {
+    unreachable: Mutex<BTreeSet<String>>,
+    qualities: Qualities,
+}
 
 impl Reachability {
+    pub(super) const fn qualities(&self) -> &Qualities {
+        &self.qualities
+    }
+
+    /// Notes that a node is alive.
+    pub(super) fn note_heard(&self, node: &str) {
+        if let Some(quality) = self.qualities.known(node) {
+            quality.measured().note_heard();
+        }
+    }
+
     /// Notes that heartbeats do not reach a node; returns whether that is new.
     pub(super) fn note_unreachable(&self, node: &str, why: &str) -> bool {
-        let news = self.0.lock().insert(node.to_owned());
+        let news = self.unreachable.lock().insert(node.to_owned());
         if news {
             tracing::warn!(node, why, "node unreachable, heartbeats failed");
         }
@@ -21,7 +37,8 @@ impl Reachability {
 
     /// Notes that a node has responded; returns whether it was unreachable.
     pub(super) fn note_reachable(&self, node: &str) -> bool {
-        let news = self.0.lock().remove(node);
+        self.note_heard(node);
+        let news = self.unreachable.lock().remove(node);
         if news {
             tracing::info!(node, "node reachable again");
         }

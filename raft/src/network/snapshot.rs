@@ -1,7 +1,8 @@
 //! Sends a snapshot to another node.
 //!
-//! The receiver first says how much of it it already has. Then chunks are sent, a few at a time, no faster than the
-//! limit for bulk traffic. Rows are read on blocking threads, one chunk ahead of what is sent.
+//! The receiver first says how much of it it already has. Then chunks are sent, as many and as large as the link
+//! allows ([`super::window`]), and no faster than the limit for bulk traffic. Rows are read on blocking threads, one
+//! chunk ahead of what is sent. A narrow link carries one snapshot at a time.
 
 use std::time::Duration;
 
@@ -10,19 +11,25 @@ use openraft::{errors::StreamingError, raft::SnapshotResponse};
 use securanet_wire::replication::{
     SnapshotBegin, SnapshotPosition, SnapshotTaken, begin_to_wire, proto, taken_from_wire,
 };
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{PeerClass, cause, convert, peer::Peer};
+use super::{
+    PeerClass, cause, convert,
+    peer::Peer,
+    quality::{is_narrow, slowest_transfer},
+    window::{CHUNKS_MAX, Window},
+};
 use crate::{
     runtime::spawn_blocking,
-    state::TakenSnapshot,
+    state::{Chunks, TakenSnapshot},
     types::{TypeConfig, Vote},
 };
 
-/// Chunks in flight: four megabytes carry 100 Mbit/s over a round trip of 320 ms.
-const WINDOW: u64 = 4;
-/// If a chunk is not stored within this time, the receiver is stuck.
+/// If a chunk is not stored within this time, plus that of the bytes in flight on the slowest link, the receiver is stuck.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Installing flushes the whole state of the other node.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,7 +38,11 @@ type Sent = Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>>;
 
 /// Sends a snapshot, or the missing part of it; returns when it is installed.
 pub(super) async fn send(peer: &Peer, vote: Vote, taken: &TakenSnapshot) -> Sent {
-    let mut sending = match Sending::begin(peer, vote, taken).await? {
+    let rate = peer.network.rate(&peer.node).await;
+    let rate = rate.ok_or_else(|| peer.unreachable("no reply to the measurement of its link"))?;
+    let quality = peer.network.quality(&peer.node);
+    let _turn = if is_narrow(rate) { Some(quality.snapshot_turn.lock().await) } else { None };
+    let mut sending = match Sending::begin(peer, vote, taken, Window::new(rate)).await? {
         Begun::Sending(sending) => sending,
         Begun::Installed(vote) => return Ok(SnapshotResponse::new(vote)),
     };
@@ -39,7 +50,7 @@ pub(super) async fn send(peer: &Peer, vote: Vote, taken: &TakenSnapshot) -> Sent
         let next = sending.next_chunk().await?;
         let Some(chunk) = next else { break };
         peer.network.rate_limit().wait(chunk.len()).await;
-        while sending.under_way >= WINDOW {
+        while sending.window.is_full() {
             if let Some(vote) = sending.progress(CHUNK_TIMEOUT).await? {
                 return Ok(SnapshotResponse::new(vote));
             }
@@ -58,8 +69,8 @@ struct Sending<'p> {
     taken: &'p TakenSnapshot,
     frames: mpsc::Sender<proto::SnapshotFrame>,
     progress: tonic::Streaming<proto::SnapshotProgress>,
-    chunks: Option<Box<dyn Iterator<Item = Result<Vec<u8>, securanet_kv::KvError>> + Send>>,
-    under_way: u64,
+    chunks: Option<Chunks>,
+    window: Window,
 }
 
 enum Begun<'p> {
@@ -73,8 +84,9 @@ impl<'p> Sending<'p> {
         peer: &'p Peer,
         vote: Vote,
         taken: &'p TakenSnapshot,
+        window: Window,
     ) -> Result<Begun<'p>, StreamingError<TypeConfig>> {
-        let (frames, queue) = mpsc::channel(WINDOW as usize);
+        let (frames, queue) = mpsc::channel(CHUNKS_MAX);
         let begin = SnapshotBegin {
             node: peer.network.node().to_owned(),
             group: peer.replica.group(),
@@ -88,7 +100,7 @@ impl<'p> Sending<'p> {
         let begun = timeout(CHUNK_TIMEOUT, client.snapshot(ReceiverStream::new(queue))).await;
         let begun = begun.map_err(|_| peer.unreachable("snapshot stream not established in time"))?;
         let progress = begun.map_err(|status| peer.unreachable(cause(&status)))?.into_inner();
-        let mut sending = Self { peer, taken, frames, progress, chunks: None, under_way: 0 };
+        let mut sending = Self { peer, taken, frames, progress, chunks: None, window };
         match sending.answer(CHUNK_TIMEOUT).await? {
             SnapshotTaken::Taken(SnapshotPosition { chunks, rows, after }) => {
                 if chunks > 0 {
@@ -97,7 +109,7 @@ impl<'p> Sending<'p> {
                     tracing::info!(%group, node, chunks, rows, "interrupted snapshot resumed");
                 }
                 let after = after.map(|after| after.to_vec());
-                sending.chunks = Some(Box::new(taken.chunks_behind(chunks, rows, after)));
+                sending.chunks = Some(taken.chunks_behind(chunks, rows, after));
                 Ok(Begun::Sending(Box::new(sending)))
             }
             SnapshotTaken::Installed(vote) => Ok(Begun::Installed(convert::vote(vote))),
@@ -108,6 +120,7 @@ impl<'p> Sending<'p> {
     /// The next chunk; none after the last.
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, StreamingError<TypeConfig>> {
         let Some(mut chunks) = self.chunks.take() else { return Ok(None) };
+        chunks.set_chunk_bytes(self.window.chunk_bytes());
         let read = spawn_blocking(move || (chunks.next(), chunks)).await;
         let (chunk, chunks) =
             read.map_err(|error| self.peer.unreachable(format!("snapshot read cancelled: {error}")))?;
@@ -118,18 +131,18 @@ impl<'p> Sending<'p> {
     }
 
     async fn send(&mut self, chunk: Bytes) -> Result<(), StreamingError<TypeConfig>> {
+        self.window.note_sent(chunk.len(), Instant::now());
         let frame = proto::SnapshotFrame { frame: Some(proto::snapshot_frame::Frame::Chunk(chunk)) };
-        // If the stream has ended, the next reply says why.
+        // The queue has room for the window. If the stream has ended, the next reply says why.
         let _ = timeout(CHUNK_TIMEOUT, self.frames.send(frame)).await;
-        self.under_way += 1;
         Ok(())
     }
 
     /// Waits for the next reply; returns the receiver's vote when it has installed the whole snapshot.
     async fn progress(&mut self, time_limit: Duration) -> Result<Option<Vote>, StreamingError<TypeConfig>> {
-        match self.answer(time_limit).await? {
+        match self.answer(time_limit + slowest_transfer(self.window.bytes_in_flight())).await? {
             SnapshotTaken::Taken(_) => {
-                self.under_way = self.under_way.saturating_sub(1);
+                self.window.note_stored(Instant::now());
                 self.peer.replica.note_snapshot_progress(self.taken);
                 Ok(None)
             }

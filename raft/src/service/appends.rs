@@ -144,6 +144,9 @@ pub(super) async fn heartbeats(
             }
         };
         let Some(frame) = frame else { return };
+        if let Some(node) = &sender.node {
+            router.network.note_heard(node);
+        }
         if let Some(asked) = frame.clock_asked {
             let clocks = router.network.clocks();
             let outcome = Outcome::Clock { asked, wall: clocks.wall(), right: clocks.agreed() };

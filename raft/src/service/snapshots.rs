@@ -22,8 +22,11 @@ use crate::{
     state::{PartialSnapshot, SnapshotData, Staging},
 };
 
-/// A sender that is silent for this long has gone.
-const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+/// While a chunk is awaited, the received part is marked as in use at this interval.
+const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
+/// A sender without a frame for this many intervals has gone: a chunk with the largest row takes 35 minutes at
+/// 128 kbit/s. A broken connection ends the stream earlier.
+const INTERVALS_MAX: usize = 60;
 
 /// Handles a snapshot stream until it ends.
 pub(super) async fn receive(
@@ -48,13 +51,32 @@ pub(super) async fn receive(
         if answers.send(answer).await.is_err() || ends {
             return;
         }
-        let Ok(Ok(Some(frame))) = timeout(FRAME_TIMEOUT, frames.message()).await else { return };
+        let Some(frame) = next_frame(&group, stream, &mut frames).await else { return };
         taken = match snapshot_frame_from_wire(frame) {
             Ok(SnapshotStep::Chunk(chunk)) => add(&group, stream, chunk).await,
             Ok(SnapshotStep::Begin(_)) => Err("second header in a snapshot stream".to_owned()),
             Err(error) => Err(error.to_string()),
         };
     }
+}
+
+/// The next frame; none when the stream has ended, or another one has replaced it.
+async fn next_frame(
+    group: &Group,
+    stream: u64,
+    frames: &mut tonic::Streaming<proto::SnapshotFrame>,
+) -> Option<proto::SnapshotFrame> {
+    for _ in 0..INTERVALS_MAX {
+        if let Ok(frame) = timeout(TOUCH_INTERVAL, frames.message()).await {
+            return frame.ok().flatten();
+        }
+        let mut partial = group.incoming_snapshot.partial.lock().await;
+        if group.incoming_snapshot.stream.load(Ordering::SeqCst) != stream {
+            return None;
+        }
+        partial.as_mut()?.touched = Instant::now();
+    }
+    None
 }
 
 /// Progress after a frame.

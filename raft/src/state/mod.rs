@@ -21,5 +21,5 @@ pub(crate) use incoming::{IncomingSnapshot, PartialSnapshot};
 pub(crate) use machine::StateMachine;
 pub(crate) use replica::{Effects, Position};
 pub(crate) use replica::{Replica, row};
-pub(crate) use snapshot::{SnapshotData, TakenSnapshot};
+pub(crate) use snapshot::{Chunks, SnapshotData, TakenSnapshot};
 pub(crate) use staging::{Staged, Staging};

@@ -20,7 +20,7 @@ use crate::{
     types::{LogId, Membership, SnapshotMeta},
 };
 
-/// A chunk ends with the row that reaches this many bytes.
+/// A chunk ends with the row that reaches this many bytes, unless its reader sets another size.
 const CHUNK_BYTES: usize = 1024 * 1024;
 /// The first table number of derived rows, which are not part of a snapshot.
 const DERIVED: u8 = 0x80;
@@ -94,23 +94,18 @@ impl TakenSnapshot {
 
     /// Its chunks, in order. Reading may block on the disk.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = Result<Vec<u8>, KvError>> + use<> {
-        Chunks { snapshot: self.clone(), next: Next::Begin, rows: 0 }
+        Chunks { snapshot: self.clone(), next: Next::Begin, rows: 0, chunk_bytes: CHUNK_BYTES }
     }
 
     /// Its chunks after the first `chunks`, which had `rows` rows, the last of them with the key `after`. Reading may
     /// block on the disk.
-    pub(crate) fn chunks_behind(
-        &self,
-        chunks: u64,
-        rows: u64,
-        after: Option<Vec<u8>>,
-    ) -> impl Iterator<Item = Result<Vec<u8>, KvError>> + use<> {
+    pub(crate) fn chunks_behind(&self, chunks: u64, rows: u64, after: Option<Vec<u8>>) -> Chunks {
         let next = if chunks == 0 { Next::Begin } else { Next::Rows { after } };
-        Chunks { snapshot: self.clone(), next, rows: if chunks == 0 { 0 } else { rows } }
+        Chunks { snapshot: self.clone(), next, rows: if chunks == 0 { 0 } else { rows }, chunk_bytes: CHUNK_BYTES }
     }
 
     /// The rows after `after`, up to the size of a chunk, with their keys stripped; and whether there are more.
-    fn rows(&self, after: Option<&[u8]>) -> Result<(Vec<ChunkRow>, bool), KvError> {
+    fn rows(&self, after: Option<&[u8]>, chunk_bytes: usize) -> Result<(Vec<ChunkRow>, bool), KvError> {
         let prefix = format::space_prefix(self.space.group, self.space.generation);
         let mut end = prefix.clone();
         end.push(DERIVED);
@@ -122,7 +117,7 @@ impl TakenSnapshot {
         let mut bytes = 0;
         let mut more = false;
         self.view.visit(&range, Direction::Forward, &mut |key, value| {
-            if bytes >= CHUNK_BYTES {
+            if bytes >= chunk_bytes {
                 more = true;
                 return ControlFlow::Break(());
             }
@@ -170,10 +165,12 @@ impl Chunk {
     }
 }
 
-struct Chunks {
+/// The chunks of a snapshot, in order.
+pub(crate) struct Chunks {
     snapshot: TakenSnapshot,
     next: Next,
     rows: u64,
+    chunk_bytes: usize,
 }
 
 enum Next {
@@ -184,8 +181,13 @@ enum Next {
 }
 
 impl Chunks {
+    /// Sets the size of the next chunks. Each has at least one row.
+    pub(crate) fn set_chunk_bytes(&mut self, bytes: usize) {
+        self.chunk_bytes = bytes.max(1);
+    }
+
     fn rows_behind(&mut self, after: Option<&[u8]>) -> Result<Chunk, KvError> {
-        let (rows, more) = self.snapshot.rows(after)?;
+        let (rows, more) = self.snapshot.rows(after, self.chunk_bytes)?;
         self.rows += rows.len() as u64;
         self.next = match rows.last() {
             Some(last) if more => Next::Rows { after: Some(last.key.clone()) },

@@ -20,20 +20,32 @@ use crate::{
     batch::Outcome,
     group::Group,
     leader::{Leader, Pauses},
-    metric,
+    majority, metric,
     router::Router,
 };
 
 /// A leader that does not reply for this long, nor to a liveness check, is no longer waited for.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for that check, at the end of the interval.
-const LIVENESS_TIMEOUT: Duration = Duration::from_millis(700);
+/// The time for that check, at the end of the interval: three of the longest round trips, for a new connection.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Router {
     /// Commits a request, whichever node leads its group.
     pub(crate) async fn execute(&self, request: Execute) -> Outcome {
         let group = self.group(request.group)?;
         self.check_level(group, request.level()).await?;
+        if !majority::fails_early(&request) {
+            return self.commit(group, request).await;
+        }
+        tokio::select! {
+            biased;
+            () = group.until_cut_off() => Err(group.without_majority()),
+            outcome = Box::pin(self.commit(group, request)) => outcome,
+        }
+    }
+
+    /// Repeats a request until it is committed, or its time is over.
+    async fn commit(&self, group: &Group, request: Execute) -> Outcome {
         let time_limit = group.time_limit(&request)?;
         let until = Instant::now() + time_limit;
         let mut pauses = Pauses::default();
@@ -55,6 +67,10 @@ impl Router {
             }
             if group.has_stopped() {
                 return Err(group.stopped());
+            }
+            // A leader that still responds could not commit it either.
+            if majority::fails_early(&request) && group.is_majority_silent() {
+                return Err(group.without_majority());
             }
             // Two nodes may each name the other: after following one, pause before the next attempt.
             let named = if followed { None } else { named_by(group, &why) };

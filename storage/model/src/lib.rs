@@ -23,6 +23,7 @@ pub mod lifecycle;
 pub mod limits;
 pub mod literal;
 pub mod mailbox;
+mod majority;
 pub mod nodes;
 pub mod outbound;
 pub mod placement;

@@ -75,7 +75,8 @@ impl StoreClient {
         &self.store
     }
 
-    /// Commits commands to one group. Retries with the same request ID until the commit timeout.
+    /// Commits commands to one group. Retries with the same request ID until the commit timeout. A change of flags
+    /// fails earlier when the group has lost its majority.
     ///
     /// # Errors
     /// [`StoreError`] of the last attempt.
@@ -90,7 +91,7 @@ impl StoreClient {
     pub async fn commit(&self, request: &Execute) -> Result<Executed, StoreError> {
         loop {
             match self.store.execute(request.clone()).await {
-                Err(StoreError::Unavailable(_)) if is_in_time(request) => {
+                Err(error @ StoreError::Unavailable(_)) if is_in_time(request) && !error.is_without_majority() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 done => {

@@ -125,7 +125,10 @@ async fn pipe(link: &Link, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, forw
     let read = async {
         let mut buffer = vec![0; 64 * 1024];
         loop {
-            let length = from.read(&mut buffer).await?;
+            // A narrow link delivers its bytes steadily.
+            let step = link.quality.borrow().bytes_per_second.map_or(buffer.len(), |most| most as usize / 10);
+            let step = step.clamp(1, buffer.len());
+            let length = from.read(&mut buffer[..step]).await?;
             if length == 0 {
                 return Err::<(), _>(io::ErrorKind::UnexpectedEof.into());
             }

@@ -22,3 +22,4 @@ mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
 mod traffic;
+mod wide_area;

@@ -38,7 +38,9 @@ impl Peers for Relays {
             let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
             let endpoint = endpoint.connect_timeout(Duration::from_millis(700)).tcp_nodelay(true);
             let endpoint = endpoint.http2_keep_alive_interval(Duration::from_millis(500));
-            endpoint.keep_alive_timeout(Duration::from_secs(2)).keep_alive_while_idle(true).connect_lazy()
+            // As on a node: a ping may wait behind content.
+            let ping_seconds = if class == PeerClass::Votes { 2 } else { 150 };
+            endpoint.keep_alive_timeout(Duration::from_secs(ping_seconds)).keep_alive_while_idle(true).connect_lazy()
         };
         let mut channels = self.channels.lock().unwrap();
         Some(channels.entry((node.to_owned(), class)).or_insert_with(new).clone())

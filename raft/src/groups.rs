@@ -1,6 +1,7 @@
 //! All groups of a node: opens them, routes requests and queries, does periodic maintenance, shuts down.
 
 mod backup;
+mod links;
 mod references;
 
 use std::{
@@ -168,6 +169,7 @@ impl Groups {
             tasks.spawn(copies::finish(group, router, clock, inner.draining.subscribe()));
         }
         tasks.spawn(heartbeat::beat(Duration::from_millis(inner.settings.timing.heartbeat_millis), beats));
+        tasks.spawn(self.watch_links());
         tasks.spawn(run_maintenance(Arc::downgrade(inner), inner.draining.subscribe()));
     }
 

@@ -297,7 +297,8 @@ impl Peers for LinkPeers {
             return Some(peer.channel());
         }
         // Rare pings suffice, because all requests on these connections have deadlines.
-        match link.connect(&endpoint.0, &endpoint.1, Pings::Seldom) {
+        let pings = if class == PeerClass::Votes { Pings::Seldom } else { Pings::BehindContent };
+        match link.connect(&endpoint.0, &endpoint.1, pings) {
             Ok(peer) => {
                 let channel = peer.channel();
                 peers.insert(key, (endpoint, peer));

@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use super::call::cause;
 
-/// Short, because an operator waits. A healthy store responds within a round trip.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Short, because an operator waits. A healthy store responds within three round trips, with the handshakes.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The reports by node; none for a store that did not respond.
 pub(crate) type Reports = BTreeMap<String, Option<NodeReport>>;

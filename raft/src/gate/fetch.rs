@@ -21,7 +21,7 @@ use tokio::{
         mpsc::{self, error::TrySendError},
         watch,
     },
-    time::{Instant, timeout},
+    time::Instant,
 };
 use tonic::Streaming;
 
@@ -43,7 +43,7 @@ const BY_OTHERS_MAX: [usize; 3] = [16, 16, 32];
 const FOR_OTHERS_MAX: usize = 128;
 /// Frames of a blob that wait for the disk.
 const FRAMES_MAX: usize = 4;
-/// A sender without a frame for this long has failed.
+/// A sender without any content for this long has failed.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a node of this site, which can at least say that the blob is missing or being fetched.
 const NEAR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -300,13 +300,14 @@ impl Gate {
 
 /// The frames of a blob that another node sends.
 struct Incoming<'n> {
+    network: &'n Network,
     node: &'n str,
     frames: Streaming<proto::BlobFrame>,
 }
 
 impl<'n> Incoming<'n> {
     async fn open(
-        network: &Network,
+        network: &'n Network,
         source: &'n Source,
         blob: BlobId,
         urgency: Urgency,
@@ -315,15 +316,15 @@ impl<'n> Incoming<'n> {
         let node = source.node.as_str();
         let ask = BlobRequest { node: network.node().to_owned(), blob, holders: source.holders.clone(), urgency };
         let class = if urgency == Urgency::Commit { PeerClass::Blobs } else { PeerClass::Bulk };
-        let mut client = network.client(node, class).map_err(FetchError::Unreachable)?;
-        let asked = timeout(time_limit, client.blob(blob_request_to_wire(ask))).await;
-        let frames = asked.map_err(|_| silent(node, time_limit))?.map_err(broken)?.into_inner();
-        Ok(Self { node, frames })
+        let mut client = network.watched_client(node, class).map_err(FetchError::Unreachable)?;
+        let asked = network.while_receiving(node, time_limit, client.blob(blob_request_to_wire(ask))).await;
+        let frames = asked.ok_or_else(|| silent(node, time_limit))?.map_err(broken)?.into_inner();
+        Ok(Self { network, node, frames })
     }
 
     async fn next(&mut self, time_limit: Duration) -> Result<Option<BlobStep>, FetchError> {
-        let frame = timeout(time_limit, self.frames.message()).await;
-        let frame = frame.map_err(|_| silent(self.node, time_limit))?.map_err(broken)?;
+        let frame = self.network.while_receiving(self.node, time_limit, self.frames.message()).await;
+        let frame = frame.ok_or_else(|| silent(self.node, time_limit))?.map_err(broken)?;
         frame.map(|frame| blob_step_from_wire(frame).map_err(failed)).transpose()
     }
 

@@ -9,12 +9,14 @@
 //! [`ReplicationService`](crate::ReplicationService) handles the requests of other nodes.
 //!
 //! Every wait is limited: an append waits two seconds for any response on its stream, a vote as long as openraft says,
-//! a chunk of a snapshot half a minute. Every queue is bounded, so that a fast sender waits for a slow receiver.
+//! a chunk of a snapshot half a minute; appends and chunks also get the time that their bytes take on a narrow link.
+//! Every queue is bounded, so that a fast sender waits for a slow receiver.
 //!
 //! A single node has no peers ([`NoPeers`]): every call fails. With one voter openraft makes none. The calls return
 //! `Unreachable` and not success, so that a wrong membership shows as a group without quorum instead of a group that
 //! confirms its own entries.
 
+mod arrivals;
 pub(crate) mod convert;
 mod ends;
 mod forwarded;
@@ -23,12 +25,15 @@ mod link;
 pub(crate) mod packing;
 mod peer;
 pub(crate) mod pipeline;
+mod probe;
+mod quality;
 mod quorum_acks;
 mod rate_limit;
 mod reachability;
 mod reversion;
 pub(crate) mod rows;
 mod snapshot;
+mod window;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -48,6 +53,8 @@ use securanet_wire::{
 use tokio::time::timeout;
 use tonic::{Code, Response, Status, transport::Channel};
 
+pub(crate) use self::probe::Relation;
+pub use self::quality::LinkStatus;
 pub(crate) use self::rows::{join_row, split_row};
 use self::{ends::Ends, forwarded::ForwardedContent, link::Link, reachability::Reachability, reversion::Confirmed};
 pub(crate) use self::{peer::Peer, quorum_acks::QuorumAcks, rate_limit::RateLimit};

@@ -14,8 +14,8 @@ use tonic::Code;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// A healthy store responds within a round trip.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// A healthy store responds within three round trips, with the handshakes.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Response of another store to a greeting.
 #[derive(Clone, PartialEq, Eq, Debug)]

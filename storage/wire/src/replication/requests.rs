@@ -108,6 +108,7 @@ pub fn replica_to_wire(request: &ReplicaRequest) -> proto::ReplicaRequest {
         hello: Some(hello_to_wire(&request.node)),
         group: request.group.get(),
         target: request.target,
+        padding: prost::bytes::Bytes::new(),
     }
 }
 

@@ -60,6 +60,8 @@ struct Round {
     /// Stores that have not answered yet.
     waiting: Vec<usize>,
     without_group: usize,
+    /// Stores that cannot reach the majority of the group.
+    without_majority: BTreeSet<usize>,
     pause: Duration,
     /// When to try the next store.
     wake: Instant,
@@ -212,6 +214,13 @@ impl Stores {
                 round.last = other.into_error();
             }
         }
+        if round.last.is_without_majority() {
+            round.without_majority.insert(at);
+            // Another store may be on the side of the majority.
+            if self.order(group).iter().all(|store| round.without_majority.contains(store)) {
+                return Some(round.last.clone());
+            }
+        }
         round.wake = Instant::now();
         None
     }
@@ -250,6 +259,7 @@ impl Round {
             tried: Vec::new(),
             waiting: Vec::new(),
             without_group: 0,
+            without_majority: BTreeSet::new(),
             pause: PAUSE_MIN,
             wake: Instant::now(),
             last: StoreError::Unavailable("no store responds".to_owned()),

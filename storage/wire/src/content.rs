@@ -11,7 +11,7 @@ use securanet_model::{
     record,
 };
 
-use crate::{WireError, convert::decode, proto};
+use crate::{WireError, convert::decode, packing, proto};
 
 /// Bytes of content in one frame.
 pub const FRAME_SIZE_BYTES_MAX: usize = 256 << 10;
@@ -134,6 +134,10 @@ pub fn put_from_wire(message: proto::PutFrame) -> Result<PutStep, WireError> {
             origin: begin.origin,
         }),
         Some(Frame::Bytes(bytes)) => Ok(PutStep::Bytes(within("bytes", bytes, 1)?)),
+        Some(Frame::Packed(packed)) => match packing::unpack(&packed)? {
+            proto::PutFrame { frame: Some(Frame::Packed(_)) } => Err(WireError::Field("packed")),
+            plain => put_from_wire(plain),
+        },
         Some(Frame::EndSizeBytes(size)) => Ok(PutStep::End(size)),
         Some(Frame::HeaderChanges(bytes)) => {
             Ok(PutStep::HeaderChanges(decode("header_changes", &within("header_changes", bytes.into(), 1)?)?))
@@ -240,6 +244,10 @@ pub fn read_answer_from_wire(message: proto::ReadFrame) -> Result<ReadAnswer, Wi
     match message.frame {
         None => Err(WireError::Missing("frame")),
         Some(Frame::Error(error)) => Ok(ReadAnswer::Failed(decode("error", &error)?)),
+        Some(Frame::Packed(packed)) => match packing::unpack(&packed)? {
+            proto::ReadFrame { frame: Some(Frame::Packed(_)) } => Err(WireError::Field("packed")),
+            plain => read_answer_from_wire(plain),
+        },
         Some(Frame::Chunk(chunk)) => {
             Ok(ReadAnswer::Chunk { bytes: within("bytes", chunk.bytes, 0)?, last: chunk.last })
         }

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::{content, convert, enrolment, proto, watching};
+use crate::{content, convert, enrolment, packing, proto, watching};
 
 /// Decodes bytes as each kind of message; every accepted one must survive a round trip.
 ///
@@ -37,7 +37,9 @@ fn fuzz_streams(data: &[u8]) {
         assert_eq!(watching::event_from_wire(&watching::event_to_wire(&event)), Ok(event));
     }
     if let Some(step) = proto::PutFrame::decode(data).ok().and_then(|m| content::put_from_wire(m).ok()) {
-        assert_eq!(content::put_from_wire(content::put_to_wire(step.clone())), Ok(step));
+        let frame = content::put_to_wire(step.clone());
+        assert_eq!(content::put_from_wire(packing::pack_put(frame.clone())).as_ref(), Ok(&step));
+        assert_eq!(content::put_from_wire(frame), Ok(step));
     }
     if let Some(answer) = proto::PutReply::decode(data).ok().and_then(|m| content::put_answer_from_wire(&m).ok()) {
         assert_eq!(content::put_answer_from_wire(&content::put_answer_to_wire(&answer)), Ok(answer));
@@ -46,7 +48,9 @@ fn fuzz_streams(data: &[u8]) {
         assert_eq!(content::read_from_wire(&content::read_to_wire(&step)), Ok(step));
     }
     if let Some(answer) = proto::ReadFrame::decode(data).ok().and_then(|m| content::read_answer_from_wire(m).ok()) {
-        assert_eq!(content::read_answer_from_wire(content::read_answer_to_wire(answer.clone())), Ok(answer));
+        let frame = content::read_answer_to_wire(answer.clone());
+        assert_eq!(content::read_answer_from_wire(packing::pack_read(frame.clone())).as_ref(), Ok(&answer));
+        assert_eq!(content::read_answer_from_wire(frame), Ok(answer));
     }
 }
 
@@ -156,7 +160,11 @@ mod tests {
         let opened = ReadAnswer::Opened { size_bytes: 9, head: Bytes::from_static(b"head") };
         let chunk = ReadAnswer::Chunk { bytes: Bytes::from_static(b"more"), last: true };
         let status = Err(StoreError::DiskFull { reserve_bytes: 5 });
+        let text = Bytes::from("a line of text\r\n".repeat(20));
+        let packed_chunk = ReadAnswer::Chunk { bytes: text.clone(), last: false };
         vec![
+            packing::pack_put(content::put_to_wire(PutStep::Bytes(text))).encode_to_vec(),
+            packing::pack_read(content::read_answer_to_wire(packed_chunk)).encode_to_vec(),
             watching::subscription_to_wire(SubscriptionChange::Subscribe(Topic::Account(AccountId::new(5))))
                 .encode_to_vec(),
             watching::subscription_to_wire(SubscriptionChange::Unsubscribe(Topic::Directory)).encode_to_vec(),

@@ -9,6 +9,7 @@ mod convert;
 pub mod enrolment;
 pub mod fuzz;
 pub mod link;
+pub mod packing;
 pub mod replication;
 pub mod watching;
 

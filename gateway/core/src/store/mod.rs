@@ -87,6 +87,18 @@ pub trait Store: Send + Sync + 'static {
         self.put(tenant, trace, size_hint_bytes)
     }
 
+    /// Like [`Store::put_for`], for a client that waits for each round trip. The wait for memory and its refusal may be
+    /// deferred to a write or to the end of the message.
+    fn put_deferred(
+        &self,
+        origin: &Origin,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        self.put_for(origin, tenant, trace, size_hint_bytes)
+    }
+
     /// Opens a message for reading. It stays readable even if it is expunged.
     fn open(
         &self,

@@ -14,10 +14,10 @@ mod watching;
 
 use std::{pin::Pin, sync::Arc};
 
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use securanet_gateway::{listener::connection::Shutdown, store::Store};
 use securanet_wire::{
-    COMMANDS_SIZE_BYTES_MAX, WireError, answer_to_wire, execute_from_wire, outcome_to_wire,
+    COMMANDS_SIZE_BYTES_MAX, WireError, answer_to_wire, execute_from_wire, outcome_to_wire, packing,
     proto::{
         ExecuteReply, ExecuteRequest, PutFrame, PutReply, QueryReply, QueryRequest, ReadFrame, ReadRequest, WatchEvent,
         WatchRequest,
@@ -95,7 +95,9 @@ impl Service for StoreService {
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
         let admitted = self.admission.watch(&request)?;
         let watching = Watching::new(self.store()?.clone(), request.into_inner(), self.shutdown.clone(), admitted);
-        Ok(Response::new(Box::pin(watching.events())))
+        let mut response: Response<Self::WatchStream> = Response::new(Box::pin(watching.events()));
+        packing::announce(response.metadata_mut());
+        Ok(response)
     }
 
     async fn put(&self, request: Request<Streaming<PutFrame>>) -> Result<Response<Self::PutStream>, Status> {
@@ -106,7 +108,9 @@ impl Service for StoreService {
 
     async fn read(&self, request: Request<Streaming<ReadRequest>>) -> Result<Response<Self::ReadStream>, Status> {
         let admitted = self.admission.content(&request)?;
+        let is_packed = packing::is_announced(request.metadata());
         let reading = Reading::new(self.store()?.clone(), request.into_inner(), self.shutdown.clone(), admitted);
-        Ok(Response::new(Box::pin(reading.responses())))
+        let frames = reading.responses().map_ok(move |frame| if is_packed { packing::pack_read(frame) } else { frame });
+        Ok(Response::new(Box::pin(frames)))
     }
 }

@@ -70,6 +70,17 @@ impl Store for TestStore {
         self.put(tenant, trace, announced)
     }
 
+    fn put_deferred(
+        &self,
+        origin: &Origin,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        announced: Option<u64>,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        self.records().deferred_puts += 1;
+        self.put_for(origin, tenant, trace, announced)
+    }
+
     fn open(
         &self,
         group: GroupId,

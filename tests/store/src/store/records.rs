@@ -19,6 +19,8 @@ pub struct Records {
     pub puts: Vec<Put>,
     /// The clients that began a message.
     pub origins: Vec<String>,
+    /// How many of them did not need to wait for memory at the beginning.
+    pub deferred_puts: usize,
 }
 
 /// A query as the store received it.

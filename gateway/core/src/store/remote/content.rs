@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use securanet_model::{GroupId, StoreError};
 use securanet_wire::{
     content::{self, HEAD_SIZE_BYTES_MAX, RANGE_SIZE_BYTES_MAX, ReadAnswer, ReadStep, Source},
+    packing,
     proto::{ReadFrame, ReadRequest},
 };
 use tokio::{
@@ -96,14 +97,27 @@ const fn group(source: Source) -> GroupId {
 }
 
 async fn open(stores: &Stores, source: Source, head_bytes: u32) -> Result<(Open, u64, Bytes), StoreError> {
-    stores.ask(group(source), OPEN_PATIENCE, |node| open_at(node, source, head_bytes)).await
+    let open = |node: Arc<StoreNode>| {
+        let is_remote_site = stores.is_in_other_site(&node);
+        open_at(node, source, head_bytes, is_remote_site)
+    };
+    stores.ask(group(source), OPEN_PATIENCE, open).await
 }
 
-async fn open_at(node: Arc<StoreNode>, source: Source, head_bytes: u32) -> Result<(Open, u64, Bytes), TryError> {
+async fn open_at(
+    node: Arc<StoreNode>,
+    source: Source,
+    head_bytes: u32,
+    is_packed: bool,
+) -> Result<(Open, u64, Bytes), TryError> {
     let (ranges, wanted) = mpsc::channel(1);
     let first = ranges.send(content::read_to_wire(&ReadStep::Open(source, head_bytes))).await;
     first.map_err(|_| TryError::Retry("request not sent".to_owned()))?;
-    let response = node.content().read(Request::new(ReceiverStream::new(wanted))).await;
+    let mut request = Request::new(ReceiverStream::new(wanted));
+    if is_packed {
+        packing::announce(request.metadata_mut());
+    }
+    let response = node.content().read(request).await;
     let response = response.map_err(|status| TryError::of_status(node.address(), &status))?;
     let mut open = Open { address: node.address().to_owned(), ranges, frames: response.into_inner() };
     match open.answer().await? {

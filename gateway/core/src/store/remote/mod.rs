@@ -11,11 +11,11 @@ mod routing;
 mod sink;
 mod topics;
 mod transfers;
+mod uploads;
 mod watch_stream;
 
-use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 
-use futures::{StreamExt, stream::FuturesUnordered};
 use securanet_model::{
     EmailId, Execute, Freshness, GroupId, Query, StoreError, TenantId, UnixMillis,
     account::AccountRef,
@@ -33,17 +33,16 @@ use securanet_wire::{
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
-    time::{Instant, interval, sleep, timeout},
+    time::{Instant, interval, sleep},
 };
 use tonic::Request;
 
 use self::{
     content::RemoteContent,
-    node::{StoreNode, TryError, is_store_specific, protocol_error, until},
+    node::{StoreNode, TryError, protocol_error, until},
     routing::Stores,
-    sink::RemoteSink,
     topics::Topics,
-    transfers::{Transfer, Transfers},
+    uploads::Uploads,
 };
 use crate::{
     clock,
@@ -52,12 +51,6 @@ use crate::{
 
 /// Timeout for a query with all attempts; longer than a failover.
 const QUERY_PATIENCE: Duration = Duration::from_secs(10);
-/// How long a message waits for a store that accepts it: enough to restart a single store.
-const PUT_PATIENCE: Duration = Duration::from_secs(10);
-/// A store with free memory responds at once. After this time the next one is tried in parallel.
-const PUT_TRY: Duration = Duration::from_secs(1);
-/// Pause between two attempts of [`put`](Store::put).
-const PUT_PAUSE: Duration = Duration::from_millis(200);
 /// Interval at which a waiting request checks whether the wall clock was changed.
 const CLOCK_LOOK: Duration = Duration::from_millis(500);
 /// A larger difference is not clock drift.
@@ -75,7 +68,7 @@ pub struct RemoteStore {
     link: Link,
     stores: Arc<Stores>,
     topics: Arc<Topics>,
-    transfers: Transfers,
+    uploads: Uploads,
 }
 
 impl RemoteStore {
@@ -90,8 +83,8 @@ impl RemoteStore {
     ) -> Result<(Arc<Self>, impl Future<Output = ()> + Send + use<>), LinkError> {
         let stores = Arc::<Stores>::default();
         let topics = Arc::new(Topics::new());
-        let transfers = Transfers::default();
-        let store = Arc::new(Self { link: link.clone(), stores: stores.clone(), topics: topics.clone(), transfers });
+        let uploads = Uploads::new(stores.clone());
+        let store = Arc::new(Self { link: link.clone(), stores: stores.clone(), topics: topics.clone(), uploads });
         store.set_stores(addresses)?;
         Ok((store, maintain_connections(stores, topics)))
     }
@@ -111,7 +104,8 @@ impl RemoteStore {
         profile.len() <= PROFILE_BYTES_MAX && self.stores.profile.set(profile).is_ok()
     }
 
-    /// Sets the stores in this gateway's site, which are preferred for requests and mail.
+    /// Sets the stores in this gateway's site, which are preferred for requests and mail. Content for and from
+    /// other stores is compressed.
     pub fn set_near(&self, names: impl IntoIterator<Item = String>) {
         self.stores.set_near(names.into_iter().collect());
     }
@@ -133,42 +127,6 @@ impl RemoteStore {
         let silent = self.stores.nodes().into_iter().filter(|node| node.levels().is_none()).map(|node| node.name());
         nodes.extend(silent.filter(|name| !nodes.contains(name)).collect::<Vec<_>>());
         Err(StoreError::NeedsUpgrade { nodes })
-    }
-
-    /// Begins a message at a store with free memory. Waits for a store to recover.
-    async fn begin(&self, begin: PutStep) -> Result<Box<dyn ContentSink>, StoreError> {
-        let over = Instant::now() + PUT_PATIENCE;
-        let origin = if let PutStep::Begin { origin, .. } = &begin { origin.as_deref() } else { None };
-        let transfer = self.transfers.begin(origin);
-        loop {
-            match self.begin_at_any_store(&begin, &transfer).await {
-                // The store may recover soon; a full disk does not.
-                Err(StoreError::Unavailable(_)) if Instant::now() < over => sleep(PUT_PAUSE).await,
-                outcome => return outcome.map(|sink| Box::new(sink) as Box<dyn ContentSink>),
-            }
-        }
-    }
-
-    /// Tries each store once, in order of preference. If one does not respond quickly, it has no free memory, and the
-    /// next one is tried in parallel.
-    async fn begin_at_any_store(&self, begin: &PutStep, transfer: &Arc<Transfer>) -> Result<RemoteSink, StoreError> {
-        let unavailable = || StoreError::Unavailable("no store accepts mail".to_owned());
-        let mut last = self.accepting().err().unwrap_or_else(unavailable);
-        let mut next: VecDeque<_> = self.stores.nodes().into_iter().filter(|node| node.accepting().is_ok()).collect();
-        let mut attempts = FuturesUnordered::new();
-        loop {
-            let node = next.pop_front();
-            attempts.extend(node.clone().map(|node| RemoteSink::begin(node, begin.clone(), transfer.clone())));
-            let patience = if next.is_empty() { Duration::MAX } else { PUT_TRY };
-            match timeout(patience, attempts.next()).await {
-                Ok(None) => return Err(last),
-                Ok(Some(Ok(sink))) => return Ok(sink),
-                Ok(Some(Err(error))) if !is_store_specific(&error) => return Err(error),
-                Ok(Some(Err(error))) => last = error,
-                Err(_) if transfer.may_wait_for_own_client() => {}
-                Err(_) => node.iter().for_each(|node| node.mark_slow()),
-            }
-        }
     }
 }
 
@@ -298,7 +256,7 @@ impl Store for RemoteStore {
         trace: Vec<u8>,
         size_hint_bytes: Option<u64>,
     ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
-        Box::pin(self.begin(PutStep::Begin { tenant, trace, size_hint_bytes, origin: None }))
+        Box::pin(self.uploads.put(PutStep::Begin { tenant, trace, size_hint_bytes, origin: None }))
     }
 
     fn put_for(
@@ -309,7 +267,18 @@ impl Store for RemoteStore {
         size_hint_bytes: Option<u64>,
     ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
         let origin = Some(origin.as_str().to_owned());
-        Box::pin(self.begin(PutStep::Begin { tenant, trace, size_hint_bytes, origin }))
+        Box::pin(self.uploads.put(PutStep::Begin { tenant, trace, size_hint_bytes, origin }))
+    }
+
+    fn put_deferred(
+        &self,
+        origin: &Origin,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        let origin = Some(origin.as_str().to_owned());
+        Box::pin(self.uploads.put_deferred(PutStep::Begin { tenant, trace, size_hint_bytes, origin }))
     }
 
     fn open(
@@ -332,17 +301,7 @@ impl Store for RemoteStore {
     }
 
     fn accepting(&self) -> Result<(), StoreError> {
-        let mut why = StoreError::Unavailable("no store configured".to_owned());
-        for node in self.stores.nodes() {
-            match node.accepting() {
-                Ok(()) => return Ok(()),
-                // The store is shutting down, not this process.
-                Err(StoreError::Draining) => why = StoreError::Unavailable("the store is shutting down".to_owned()),
-                Err(StoreError::Unavailable(_)) if matches!(why, StoreError::DiskFull { .. }) => {}
-                Err(error) => why = error,
-            }
-        }
-        Err(why)
+        self.stores.accepting()
     }
 
     fn knows_levels(&self) -> bool {

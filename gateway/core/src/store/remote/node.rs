@@ -3,7 +3,14 @@
 //! Short requests (commands, queries, watches) have their own connection, so that they do not wait behind message
 //! content.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use securanet_model::{StoreError, UnixMillis, level::Levels};
@@ -36,6 +43,8 @@ pub(crate) struct StoreNode {
     slow: Mutex<Option<Instant>>,
     /// The feature levels of the groups in its last report; `None` from an older release.
     levels: Mutex<Option<Arc<Levels>>>,
+    /// Whether its current watch stream has announced that it accepts packed frames.
+    accepts_packed: AtomicBool,
 }
 
 /// Why an attempt at one store failed.
@@ -62,6 +71,7 @@ impl StoreNode {
             status: Mutex::new(None),
             slow: Mutex::new(None),
             levels: Mutex::new(None),
+            accepts_packed: AtomicBool::new(false),
         })
     }
 
@@ -106,6 +116,14 @@ impl StoreNode {
     /// The client for message content.
     pub(crate) fn content(&self) -> StoreClient<Channel> {
         StoreClient::new(self.content.channel())
+    }
+
+    pub(crate) fn set_accepts_packed(&self, accepts_packed: bool) {
+        self.accepts_packed.store(accepts_packed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn accepts_packed(&self) -> bool {
+        self.accepts_packed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_reachable(&self, reachable: bool) {

@@ -97,6 +97,26 @@ impl Stores {
         self.state.write().near = names;
     }
 
+    /// Whether a store is not known to be in this gateway's site.
+    pub(crate) fn is_in_other_site(&self, node: &StoreNode) -> bool {
+        !node.is_one_of(&self.state.read().near)
+    }
+
+    /// Whether any store accepts mail; the reason if none does.
+    pub(crate) fn accepting(&self) -> Result<(), StoreError> {
+        let mut why = StoreError::Unavailable("no store configured".to_owned());
+        for node in self.nodes() {
+            match node.accepting() {
+                Ok(()) => return Ok(()),
+                // The store is shutting down, not this process.
+                Err(StoreError::Draining) => why = StoreError::Unavailable("the store is shutting down".to_owned()),
+                Err(StoreError::Unavailable(_)) if matches!(why, StoreError::DiskFull { .. }) => {}
+                Err(error) => why = error,
+            }
+        }
+        Err(why)
+    }
+
     /// Notified when the list changes.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()

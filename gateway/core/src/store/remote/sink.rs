@@ -11,6 +11,7 @@ use securanet_model::{
 };
 use securanet_wire::{
     content::{self, PutAnswer, PutStep},
+    packing,
     proto::{PutFrame, PutReply},
 };
 use tokio::{sync::mpsc, time::timeout};
@@ -24,7 +25,7 @@ use super::{
 use crate::store::{BoxFuture, ContentSink};
 
 /// Frame size: small enough for fairness between clients, large enough for little overhead.
-const FRAME_BYTES: usize = 64 << 10;
+pub(super) const FRAME_BYTES: usize = 64 << 10;
 /// The store reserves memory within 30 s, or responds that it is busy.
 const BEGIN_PATIENCE: Duration = Duration::from_secs(35);
 /// After this time without accepting a frame, the store is considered failed.
@@ -40,24 +41,39 @@ pub(crate) struct RemoteSink {
     gathered: BytesMut,
     sent_bytes: u64,
     transfer: Arc<Transfer>,
+    is_packed: bool,
 }
 
 impl RemoteSink {
-    /// Begins a message at one store.
+    /// Sends the first steps of a message to one store, and waits until it has reserved memory. They are either only the
+    /// beginning, or the whole message, after which [`Self::finish_sent`] follows.
     pub(crate) async fn begin(
         node: Arc<StoreNode>,
-        begin: PutStep,
+        steps: Vec<PutStep>,
         transfer: Arc<Transfer>,
+        is_packed: bool,
     ) -> Result<Self, StoreError> {
         let late = |_| TryError::Retry(format!("store {} did not accept the message in time", node.address()));
-        let begun = timeout(BEGIN_PATIENCE, Self::try_begin(&node, begin, &transfer)).await.map_err(late).flatten();
+        let begun =
+            timeout(BEGIN_PATIENCE, Self::try_begin(&node, steps, &transfer, is_packed)).await.map_err(late).flatten();
         begun.map_err(TryError::into_error).inspect_err(|why| note_refusal(&node, &transfer, why))
     }
 
-    async fn try_begin(node: &Arc<StoreNode>, begin: PutStep, transfer: &Arc<Transfer>) -> Result<Self, TryError> {
-        let (frames, wanted) = mpsc::channel(1);
-        let first = frames.send(content::put_to_wire(begin)).await;
-        first.map_err(|_| TryError::Retry("request not sent".to_owned()))?;
+    /// Waits for the result of a message whose end was among its first steps.
+    pub(crate) async fn finish_sent(mut self) -> Result<Ingested, StoreError> {
+        self.ingested().await.inspect_err(|why| note_refusal(&self.node, &self.transfer, why))
+    }
+
+    async fn try_begin(
+        node: &Arc<StoreNode>,
+        steps: Vec<PutStep>,
+        transfer: &Arc<Transfer>,
+        is_packed: bool,
+    ) -> Result<Self, TryError> {
+        let (frames, wanted) = mpsc::channel(steps.len().max(1));
+        for step in steps {
+            frames.try_send(frame_of(step, is_packed)).map_err(|_| TryError::Retry("request not sent".to_owned()))?;
+        }
         let response = node.content().put(Request::new(ReceiverStream::new(wanted))).await;
         let response = response.map_err(|status| TryError::of_status(node.address(), &status))?;
         let mut sink = Self {
@@ -67,6 +83,7 @@ impl RemoteSink {
             gathered: BytesMut::new(),
             sent_bytes: 0,
             transfer: transfer.clone(),
+            is_packed,
         };
         match sink.answer().await? {
             PutAnswer::Begun => Ok(sink),
@@ -109,7 +126,7 @@ impl RemoteSink {
         });
         let slow = |_| StoreError::Unavailable(format!("store {address} accepts no more data"));
         if let Ok(room) = sent.await.map_err(slow)?? {
-            room.send(content::put_to_wire(step));
+            room.send(frame_of(step, self.is_packed));
             return Ok(());
         }
         // The call has ended. Its response contains the reason.
@@ -151,6 +168,10 @@ impl RemoteSink {
         }
         let end = PutStep::End(self.sent_bytes);
         self.send(end).await?;
+        self.ingested().await
+    }
+
+    async fn ingested(&mut self) -> Result<Ingested, StoreError> {
         match timeout(FINISH_PATIENCE, self.answer()).await {
             Ok(Ok(PutAnswer::Ingested(ingested))) => Ok(*ingested),
             Ok(other) => Err(self.early(other)),
@@ -181,6 +202,11 @@ impl ContentSink for RemoteSink {
             async move { self.end(changes).await.inspect_err(|why| note_refusal(&self.node, &self.transfer, why)) },
         )
     }
+}
+
+fn frame_of(step: PutStep, is_packed: bool) -> PutFrame {
+    let frame = content::put_to_wire(step);
+    if is_packed { packing::pack_put(frame) } else { frame }
 }
 
 /// Other stores are preferred for a while after a store refused a message, unless the client's own share may be the

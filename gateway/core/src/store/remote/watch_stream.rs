@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use securanet_wire::{
-    WireError,
+    WireError, packing,
     proto::WatchRequest,
     watching::{self, Event, SubscriptionChange},
 };
@@ -41,6 +41,8 @@ pub(crate) async fn run(at: usize, node: Arc<StoreNode>, topics: Arc<Topics>, pr
         let mut stream = Stream { at, node: &node, topics: &topics, waiting: VecDeque::new() };
         let ended = stream.run(profile.as_deref()).await;
         topics.disconnected(at);
+        // It may return with an earlier release.
+        node.set_accepts_packed(false);
         if node.is_reachable() {
             node.set_reachable(false);
             tracing::warn!(store = node.address(), error = %ended, "connection to store lost");
@@ -71,7 +73,10 @@ impl Stream<'_> {
         }
         let mut client = self.node.requests();
         let mut events = match timeout(OPEN_PATIENCE, client.watch(request)).await {
-            Ok(Ok(response)) => response.into_inner(),
+            Ok(Ok(response)) => {
+                self.node.set_accepts_packed(packing::is_announced(response.metadata()));
+                response.into_inner()
+            }
             Ok(Err(status)) => return with_causes(&status),
             Err(_) => return format!("no response within {OPEN_PATIENCE:?}"),
         };

@@ -3,6 +3,7 @@
 mod conformance;
 mod faults;
 mod memory_limits;
+mod other_site;
 mod permissions;
 mod protocol;
 mod retries;

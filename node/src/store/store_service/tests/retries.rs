@@ -146,6 +146,8 @@ async fn message_transfer_respects_flow_control() {
     let a = Scripted::new([Reaction::Reply]);
     a.store.delay(|call| matches!(call, Call::Write { .. }).then(hang));
     let cluster = Cluster::of(&[&a]).await;
+    // The window counts bytes on the link, so they must not be compressed.
+    cluster.gateway.store.set_near(["a".to_owned()]);
     let mut sink = cluster.put().await.expect("it begins");
     let mut written = 0;
     while let Ok(wrote) = tokio::time::timeout(Duration::from_secs(1), sink.write(&PIECE)).await {

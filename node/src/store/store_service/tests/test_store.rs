@@ -7,7 +7,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -200,8 +200,16 @@ pub(super) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     cut: broadcast::Sender<()>,
-    silent: Arc<AtomicBool>,
+    to_store: Arc<Direction>,
+    to_gateway: Arc<Direction>,
     task: JoinHandle<()>,
+}
+
+/// One direction of all connections of a proxy.
+#[derive(Default)]
+struct Direction {
+    is_silent: AtomicBool,
+    bytes: AtomicUsize,
 }
 
 impl Proxy {
@@ -209,22 +217,23 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
         let address = listener.local_addr().expect("an address");
         let (cut, _) = broadcast::channel(1);
-        let silent = Arc::new(AtomicBool::new(false));
+        let to_store = Arc::<Direction>::default();
+        let to_gateway = Arc::<Direction>::default();
         let cutting = cut.clone();
-        let silence = silent.clone();
+        let directions = [to_store.clone(), to_gateway.clone()];
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let mut over = cutting.subscribe();
-                let silence = silence.clone();
+                let directions = directions.clone();
                 tokio::spawn(async move {
                     tokio::select! {
                         _ = over.recv() => {}
-                        () = forward(client, target, silence) => {}
+                        () = forward(client, target, directions) => {}
                     }
                 });
             }
         });
-        Self { address, cut, silent, task }
+        Self { address, cut, to_store, to_gateway, task }
     }
 
     /// Breaks all connections. New ones are accepted.
@@ -234,7 +243,18 @@ impl Proxy {
 
     /// Stops forwarding data without closing connections, or continues.
     pub(super) fn silence(&self, silent: bool) {
-        self.silent.store(silent, Ordering::SeqCst);
+        self.to_store.is_silent.store(silent, Ordering::SeqCst);
+        self.silence_store(silent);
+    }
+
+    /// The same only for data from the store.
+    pub(super) fn silence_store(&self, silent: bool) {
+        self.to_gateway.is_silent.store(silent, Ordering::SeqCst);
+    }
+
+    /// The bytes in both directions since the last call.
+    pub(super) fn take_bytes(&self) -> usize {
+        self.to_store.bytes.swap(0, Ordering::SeqCst) + self.to_gateway.bytes.swap(0, Ordering::SeqCst)
     }
 }
 
@@ -244,21 +264,26 @@ impl Drop for Proxy {
     }
 }
 
-async fn forward(client: TcpStream, target: SocketAddr, silent: Arc<AtomicBool>) {
+async fn forward(client: TcpStream, target: SocketAddr, [to_store, to_gateway]: [Arc<Direction>; 2]) {
     let Ok(server) = TcpStream::connect(target).await else { return };
     let (client_in, client_out) = client.into_split();
     let (server_in, server_out) = server.into_split();
     tokio::select! {
-        () = copy(client_in, server_out, &silent) => {}
-        () = copy(server_in, client_out, &silent) => {}
+        () = copy(client_in, server_out, &to_store) => {}
+        () = copy(server_in, client_out, &to_gateway) => {}
     }
 }
 
-async fn copy(mut from: tokio::net::tcp::OwnedReadHalf, mut to: tokio::net::tcp::OwnedWriteHalf, silent: &AtomicBool) {
+async fn copy(
+    mut from: tokio::net::tcp::OwnedReadHalf,
+    mut to: tokio::net::tcp::OwnedWriteHalf,
+    direction: &Direction,
+) {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut buffer = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        while silent.load(Ordering::SeqCst) {
+        direction.bytes.fetch_add(count, Ordering::SeqCst);
+        while direction.is_silent.load(Ordering::SeqCst) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         if to.write_all(&buffer[..count]).await.is_err() {

@@ -139,6 +139,11 @@ impl DirectoryCache {
         found.filter(|(stamp, _)| self.is_valid(*stamp)).map(|(_, resolution)| resolution)
     }
 
+    /// The last resolution of an address with few targets, however old. It may only be used to begin queries early.
+    pub(crate) fn last_resolution(&self, canonical: &str) -> Option<Arc<Resolution>> {
+        self.resolutions.get(canonical).map(|(_, resolution)| resolution)
+    }
+
     /// Waits until no other client looks up this address. Resolving a list of ten thousand members costs the directory
     /// a good part of a second, and any client can name it in every RCPT on every connection. So one lookup serves all
     /// waiting clients.

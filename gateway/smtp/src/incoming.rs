@@ -149,7 +149,7 @@ impl IncomingMessage {
             incoming.trace.clone_from(&trace);
         }
         for &tenant in tenants {
-            let put = store.store().put_for(&origin, tenant, trace.clone(), size_bytes);
+            let put = store.store().put_deferred(&origin, tenant, trace.clone(), size_bytes);
             match timeout(OPEN_TIMEOUT, put).await.unwrap_or(Err(StoreError::Busy)) {
                 Ok(sink) => incoming.sinks.push((tenant, sink)),
                 Err(error) => {

@@ -17,6 +17,8 @@
 //! is also accepted without a domain. A bounce to an SRS address goes back to the original sender.
 //! [`crate::coexistence`] has the replies for addresses that a source manages.
 
+mod early_usage;
+
 use std::{sync::Arc, time::Duration};
 
 use securanet_gateway::{
@@ -39,6 +41,7 @@ use securanet_gateway::{
 };
 use tokio::sync::OnceCell;
 
+use self::early_usage::EarlyUsage;
 use crate::{
     coexistence::{Client, Coexistence, Decision},
     directory_cache::DirectoryCache,
@@ -155,7 +158,7 @@ impl Recipients {
         {
             return self.srs_recipient(address, domain.tenant, mail).await;
         }
-        let mut resolution = self.resolve(address, submitter.is_some()).await?;
+        let (mut resolution, early) = self.resolve(address, submitter.is_some()).await?;
         if let (Some(exchange), Resolution::Local(_)) = (&self.exchange, resolution.as_ref())
             && exchange.has_sources().await?
         {
@@ -170,7 +173,7 @@ impl Recipients {
         }
         match resolution.as_ref() {
             Resolution::Foreign => Ok(remote_recipient(address, submitter)),
-            resolution => self.local_recipient(address, resolution, mail, submitter.is_some()).await,
+            resolution => self.local_recipient(address, resolution, mail, submitter.is_some(), early).await,
         }
     }
 
@@ -181,6 +184,7 @@ impl Recipients {
         resolution: &Resolution,
         mail: &MailFrom,
         submitted: bool,
+        early: Option<EarlyUsage>,
     ) -> Result<Result<Accepted, Reply>, StoreError> {
         let role = is_role(address);
         let found = match Lookup::of(address, resolution.clone()) {
@@ -189,7 +193,7 @@ impl Recipients {
             Lookup::Undeliverable(why) => return Ok(Err(undeliverable(&address.to_string(), &why))),
         };
         if let Some(account) = quota_account(&found.accounts, found.onward.iter().map(|onward| &onward.by), role)
-            && !self.has_free_quota(account, mail.size_bytes.unwrap_or(0)).await?
+            && !self.has_free_quota(account, mail.size_bytes.unwrap_or(0), early).await?
         {
             return Ok(Err(self.over_quota(account).await));
         }
@@ -268,9 +272,9 @@ impl Recipients {
             Ok(sender) => sender,
             Err(error) => return Ok(Err(Reply::new(550, (1, 1), format!("User unknown: {error}")))),
         };
-        let resolution = self.resolve(&sender, true).await?;
+        let (resolution, early) = self.resolve(&sender, true).await?;
         if *resolution != Resolution::Foreign {
-            return self.local_recipient(&sender, &resolution, mail, false).await;
+            return self.local_recipient(&sender, &resolution, mail, false, early).await;
         }
         let group = shard_of(&sender, cluster.shards);
         let back = ForwardedRecipient {
@@ -303,11 +307,25 @@ impl Recipients {
         self.cluster.get_or_try_init(query).await
     }
 
-    async fn resolve(&self, address: &Address, submitted: bool) -> Result<Arc<Resolution>, StoreError> {
+    async fn resolve(
+        &self,
+        address: &Address,
+        submitted: bool,
+    ) -> Result<(Arc<Resolution>, Option<EarlyUsage>), StoreError> {
         let canonical = address.canonical();
         if let Some(resolution) = self.cache.resolution(&canonical) {
-            return Ok(resolution);
+            return Ok((resolution, None));
         }
+        // Idle sessions must stay small.
+        Box::pin(self.look_up_with_usage(address, canonical, submitted)).await
+    }
+
+    async fn look_up(
+        &self,
+        address: &Address,
+        canonical: String,
+        submitted: bool,
+    ) -> Result<Arc<Resolution>, StoreError> {
         let _permit = self.cache.lookup_permit(&canonical).await;
         if let Some(resolution) = self.cache.resolution(&canonical) {
             return Ok(resolution);
@@ -333,15 +351,22 @@ impl Recipients {
         }
     }
 
-    async fn has_free_quota(&self, account: &LocalRecipient, bytes: u64) -> Result<bool, StoreError> {
+    async fn has_free_quota(
+        &self,
+        account: &LocalRecipient,
+        bytes: u64,
+        early: Option<EarlyUsage>,
+    ) -> Result<bool, StoreError> {
         if !self.domain_usage.fits(account.domain, bytes) {
             return Ok(false);
         }
         if self.cache.is_unlimited(account.account) {
             return Ok(true);
         }
-        let stamp = self.cache.stamp();
-        let usage = self.usage(account, false).await?;
+        let (stamp, usage) = match early.filter(|early| early.is_of(account)) {
+            Some(early) => (early.stamp, early.usage?),
+            None => (self.cache.stamp(), self.usage(account, false).await?),
+        };
         if usage.quota.bytes_max.is_none() && usage.quota.messages_max.is_none() {
             self.cache.insert_unlimited(account.account, stamp);
         }

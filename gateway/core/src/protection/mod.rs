@@ -100,6 +100,15 @@ impl Protection {
         self.settings.current().await
     }
 
+    /// Begins to read the settings if they are outdated, so that their query runs beside others. It has a timeout, and
+    /// [`Self::settings`] waits for it.
+    pub fn prefetch_settings(self: &Arc<Self>) {
+        if self.settings.is_due() {
+            let protection = Arc::clone(self);
+            tokio::spawn(async move { drop(protection.settings().await) });
+        }
+    }
+
     /// Counts a message or a recipient of an account, unless that exceeds its limit at all gateways together.
     pub async fn admit(self: &Arc<Self>, account: AccountId, domain: DomainId, activity: Activity) -> bool {
         let policy = if activity == Activity::Messages { &MESSAGES_PER_HOUR } else { &RECIPIENTS_PER_HOUR };

@@ -131,6 +131,10 @@ pub(super) struct SettingsCache {
     asked: Mutex<Option<(u64, Instant)>>,
 }
 
+fn is_current(asked: Option<(u64, Instant)>, change: u64, age_max: Duration) -> bool {
+    asked.is_some_and(|(seen, at)| seen >= change && at.elapsed() < age_max)
+}
+
 impl SettingsCache {
     pub(super) fn new(client: StoreClient) -> Self {
         let changes = client.store().watch(Topic::Directory);
@@ -141,6 +145,13 @@ impl SettingsCache {
         self.last.load_full()
     }
 
+    /// Whether [`Self::current`] would begin a query.
+    pub(super) fn is_due(&self) -> bool {
+        let change = *self.changes.borrow();
+        self.asked.try_lock().is_ok_and(|asked| !is_current(*asked, change, AGE_MAX))
+            && self.client.supports_protection()
+    }
+
     pub(super) async fn current(&self) -> Arc<Settings> {
         self.not_older_than(AGE_MAX).await
     }
@@ -148,8 +159,7 @@ impl SettingsCache {
     pub(super) async fn not_older_than(&self, age_max: Duration) -> Arc<Settings> {
         let change = *self.changes.borrow();
         let mut asked = self.asked.lock().await;
-        let is_current = asked.is_some_and(|(seen, at)| seen >= change && at.elapsed() < age_max);
-        if !is_current && self.client.supports_protection() {
+        if !is_current(*asked, change, age_max) && self.client.supports_protection() {
             let begun = (*self.changes.borrow(), Instant::now());
             let recent = timeout(TIMEOUT, self.read(Freshness::Within(DIRECTORY_LAG_MILLIS))).await;
             // Without a majority, the state of any replica is better than none.

@@ -233,6 +233,7 @@ impl Conversation {
                 Ok(state)
             }
             Next::Begin(state, reply) => {
+                self.prefetch_settings();
                 let (state, reply) = self.screen_mail(state, reply).await;
                 self.reply_with(&reply).await?;
                 self.count(&reply).await.map(|()| state)
@@ -271,6 +272,7 @@ impl Conversation {
     async fn admit(&mut self, state: Greeted, mail: MailFrom) -> Result<State, End> {
         let smtp = Arc::clone(&self.smtp);
         let Some(submission) = &smtp.submission else { return Err(End::Done) };
+        self.prefetch_settings();
         let certificate = self.certificate();
         let client = submission::Client { peer: self.peer, certificate, local_user: self.local_user.clone() };
         let (mut state, reply) = match submission.admit(self.login.as_ref(), &client, &mail.sender).await {

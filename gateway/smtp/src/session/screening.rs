@@ -52,6 +52,13 @@ impl Conversation {
         }
     }
 
+    /// At MAIL, so that the limits and the inspection do not wait for a round trip of their own.
+    pub(super) fn prefetch_settings(&self) {
+        if let Some(protection) = &self.smtp.protection {
+            protection.prefetch_settings();
+        }
+    }
+
     fn circumstances(&self, mail: &MailFrom) -> Circumstances {
         let mut circumstances = Circumstances::default();
         circumstances.is_relayed = self.is_relay();

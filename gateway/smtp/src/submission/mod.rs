@@ -110,18 +110,24 @@ impl Submission {
         sender: &ReversePath,
     ) -> Result<Result<Submitter, SenderRefusal>, StoreError> {
         let account = Arc::clone(&login.account);
-        let policies = self.policies(account.id).await?;
+        let right = async {
+            match sender {
+                ReversePath::Address(address) => self.store.sender_right(login.account.id, address).await,
+                ReversePath::Null | ReversePath::Literal(_) => Ok(SenderPermission::Refused),
+            }
+        };
+        // Idle sessions must stay small.
+        let (policies, right) = Box::pin(futures::future::try_join(self.policies(account.id), right)).await?;
         let outbound_queue =
             OutboundQueue { group: login.place.group, tenant: account.tenant, origin: Origin::Account(account.id) };
         let mut submitter = Submitter::new(self.store.clone(), Principal::Account(account), outbound_queue, policies);
         match sender {
             // Read receipts have the null sender (RFC 8098 2.1). From identifies the author.
             ReversePath::Null => {}
-            ReversePath::Address(address) => {
-                if submitter.admit_sender(address).await? == SenderPermission::Refused {
-                    return Ok(Err(sender_not_allowed(address).into()));
-                }
+            ReversePath::Address(address) if right == SenderPermission::Refused => {
+                return Ok(Err(sender_not_allowed(address).into()));
             }
+            ReversePath::Address(address) => submitter.admit_sender(address, right),
             ReversePath::Literal(_) => return Ok(Err(sender_not_allowed(sender).into())),
         }
         let Principal::Account(account) = &submitter.principal else { return Ok(Ok(submitter)) };

@@ -62,12 +62,17 @@ pub(super) async fn policy(store: &StoreClient, key: &str, account: AccountId) -
 
 impl Policies {
     pub(crate) async fn of(store: &StoreClient, account: AccountId) -> Result<Self, StoreError> {
-        let value = async |key: &str| policy(store, key, account).await;
+        let (copy_to_sent, hide_client, messages_per_hour, recipients_per_hour) = tokio::try_join!(
+            policy(store, "submission.copy_to_sent", account),
+            policy(store, "submission.hide_client", account),
+            policy(store, "submission.messages_per_hour", account),
+            policy(store, "submission.recipients_per_hour", account),
+        )?;
         Ok(Self {
-            copy_to_sent: value("submission.copy_to_sent").await? == "true",
-            hide_client: value("submission.hide_client").await? == "true",
-            messages_per_hour: value("submission.messages_per_hour").await?.parse().unwrap_or(0),
-            recipients_per_hour: value("submission.recipients_per_hour").await?.parse().unwrap_or(0),
+            copy_to_sent: copy_to_sent == "true",
+            hide_client: hide_client == "true",
+            messages_per_hour: messages_per_hour.parse().unwrap_or(0),
+            recipients_per_hour: recipients_per_hour.parse().unwrap_or(0),
         })
     }
 
@@ -103,11 +108,9 @@ impl Submitter {
         Self { principal, outbound_queue, policies, store, admitted: None }
     }
 
-    /// Whether it may use this envelope sender. The result is kept for the check of From.
-    pub(super) async fn admit_sender(&mut self, address: &Address) -> Result<SenderPermission, StoreError> {
-        let right = self.right(address).await?;
+    /// Records its permission for the envelope sender, for the check of From.
+    pub(super) fn admit_sender(&mut self, address: &Address, right: SenderPermission) {
         self.admitted = Some((address.clone(), right));
-        Ok(right)
     }
 
     /// Whether it may send as this address.

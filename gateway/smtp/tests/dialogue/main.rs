@@ -19,6 +19,7 @@ mod rfc3030;
 mod rfc3207;
 mod rfc5321;
 mod rfc6531;
+mod round_trips;
 mod sent;
 mod server;
 mod smuggling;

@@ -13,7 +13,7 @@ use securanet_gateway::{
     mail::line_endings::LineEndings,
     model::{
         MailboxId, UnixMillis,
-        account::{AccountCommand, AccountRefusal, AccountReply, AppendMessage},
+        account::{AccountCommand, AccountRefusal, AccountReply, AppendMessage, QuotaUsage},
     },
     store::{ContentSink, origin::Origin},
 };
@@ -46,13 +46,13 @@ pub(crate) async fn run(
     head: Head,
     header: LiteralHeader,
 ) -> Result<Tagged, CommandError> {
-    let target = match target(session, account, &head).await {
-        Ok(mailbox) => Ok(mailbox),
-        Err(CommandError::Refused(tagged)) => Err(tagged),
+    let (target, usage) = match target(session, account, &head).await {
+        Ok((mailbox, usage)) => (Ok(mailbox), Some(usage)),
+        Err(CommandError::Refused(tagged)) => (Err(tagged), None),
         Err(fatal) => return Err(fatal),
     };
     let refused = target.as_ref().err().cloned();
-    let mut appending = Appending::new(account, refused);
+    let mut appending = Appending::new(account, refused, usage);
     if !appending.take_all(session, head.first, header).await? {
         // The client waits for a continuation request and gets the tagged response instead.
         return Err(appending.refusal().into());
@@ -72,11 +72,18 @@ pub(crate) async fn run(
     }
 }
 
-async fn target(session: &mut Session, account: &Account, head: &Head) -> Result<MailboxId, CommandError> {
+/// The mailbox, and the usage of the account, which is queried in the same round trip.
+async fn target(
+    session: &mut Session,
+    account: &Account,
+    head: &Head,
+) -> Result<(MailboxId, QuotaUsage), CommandError> {
     let name = head.mailbox.name(session.out.enabled.utf8)?;
     account.store.store().accepting()?;
-    let Some(info) = account.mailbox(&name).await? else { return Err(try_create().into()) };
-    Ok(info.id)
+    // Idle sessions must stay small.
+    let (info, usage) = Box::pin(async { tokio::join!(account.mailbox(&name), account.quota()) }).await;
+    let Some(info) = info? else { return Err(try_create().into()) };
+    Ok((info.id, usage?))
 }
 
 async fn commit(account: &Account, mailbox: MailboxId, messages: Vec<AppendMessage>) -> Result<Tagged, CommandError> {
@@ -104,12 +111,14 @@ struct Appending<'a> {
     lease_until: UnixMillis,
     /// First reason why nothing will be appended.
     refused: Option<Tagged>,
+    /// The usage for the check of the first message.
+    usage: Option<QuotaUsage>,
 }
 
 impl<'a> Appending<'a> {
-    fn new(account: &'a Account, refused: Option<Tagged>) -> Self {
+    fn new(account: &'a Account, refused: Option<Tagged>, usage: Option<QuotaUsage>) -> Self {
         let lease_until = UnixMillis::new(u64::MAX);
-        Self { account, messages: Vec::new(), bytes: 0, inline_bytes: 0, lease_until, refused }
+        Self { account, messages: Vec::new(), bytes: 0, inline_bytes: 0, lease_until, refused, usage }
     }
 
     fn refuse(&mut self, tagged: impl Into<Tagged>) {
@@ -160,7 +169,10 @@ impl<'a> Appending<'a> {
         } else if self.messages.len() >= MESSAGES_MAX || self.inline_bytes > INLINE_BYTES_MAX {
             self.refuse(Tagged::no("Too many messages in one command").code(Code::LIMIT));
         } else if self.refused.is_none() {
-            let usage = self.account.quota().await;
+            let usage = match self.usage.take() {
+                Some(usage) => Ok(usage),
+                None => self.account.quota().await,
+            };
             match usage {
                 Err(CommandError::Refused(tagged)) => self.refuse(tagged),
                 Err(fatal) => return Err(fatal),
@@ -215,7 +227,7 @@ impl<'a> Appending<'a> {
         let store = self.account.store.store();
         let origin = Origin::account(&self.account.login.account.address);
         let mut sink: Box<dyn ContentSink> =
-            store.put_for(&origin, self.account.tenant(), Vec::new(), Some(bytes)).await?;
+            store.put_deferred(&origin, self.account.tenant(), Vec::new(), Some(bytes)).await?;
         let mut line_endings = LineEndings::default();
         while *left > 0 {
             let chunk = session.literal((*left).min(CHUNK_BYTES)).await?;

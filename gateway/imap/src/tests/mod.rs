@@ -15,6 +15,7 @@ mod login;
 mod mailboxes;
 mod mime;
 mod qresync;
+mod round_trips;
 mod search;
 mod select;
 mod store;

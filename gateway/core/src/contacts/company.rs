@@ -1,6 +1,6 @@
 //! Writes a part of the company address list. Each writer owns the cards whose names begin with its prefixes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use securanet_model::{
     DomainName, Freshness,
@@ -8,7 +8,7 @@ use securanet_model::{
     source::SourceName,
 };
 
-use super::{AddressBooks, BookError, BookOwner, Contact, tag_of};
+use super::{AddressBooks, BookError, BookOwner, Contact, copy::Entry, tag_of};
 
 /// A card of the company address list.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +51,29 @@ pub fn source_prefix(source: &SourceName) -> String {
     format!("source-{source}_")
 }
 
+/// Whether a card is that of one of this server's accounts or lists.
+pub(super) fn is_own_card(name: &str) -> bool {
+    name.starts_with("account-") || name.starts_with("list-")
+}
+
+/// The commands that replace stored cards with the wanted ones.
+pub(super) fn replacing<'a>(
+    stored: impl Iterator<Item = &'a Arc<Entry>>,
+    wanted: Vec<CompanyCard>,
+) -> Vec<BookCommand> {
+    let mut wanted: BTreeMap<_, _> = wanted.into_iter().map(|card| (card.name(), card)).collect();
+    let mut commands = Vec::new();
+    for entry in stored {
+        match wanted.remove(&entry.name) {
+            Some(card) if card.text == entry.card.text && card.domain == entry.card.domain => {}
+            Some(card) => commands.push(card.put()),
+            None => commands.push(BookCommand::DeleteCard(entry.name.clone(), Condition::None)),
+        }
+    }
+    commands.extend(wanted.into_values().map(CompanyCard::put));
+    commands
+}
+
 impl AddressBooks {
     /// The commands after which the cards with an owned name are exactly the wanted ones.
     ///
@@ -61,18 +84,8 @@ impl AddressBooks {
         is_owned: impl Fn(&str) -> bool,
         wanted: Vec<CompanyCard>,
     ) -> Result<Vec<BookCommand>, BookError> {
-        let mut wanted: BTreeMap<_, _> = wanted.into_iter().map(|card| (card.name(), card)).collect();
         let copy = self.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
-        let mut commands = Vec::new();
-        for entry in copy.entries().filter(|entry| is_owned(&entry.name)) {
-            match wanted.remove(&entry.name) {
-                Some(card) if card.text == entry.card.text && card.domain == entry.card.domain => {}
-                Some(card) => commands.push(card.put()),
-                None => commands.push(BookCommand::DeleteCard(entry.name.clone(), Condition::None)),
-            }
-        }
-        commands.extend(wanted.into_values().map(CompanyCard::put));
-        Ok(commands)
+        Ok(replacing(copy.entries().filter(|entry| is_owned(&entry.name)), wanted))
     }
 
     /// Applies such commands; returns the first reason why a card was not stored.

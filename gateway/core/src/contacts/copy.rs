@@ -1,10 +1,14 @@
 //! A gateway's copy of a book: its cards without large photos, and its tombstones.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::Arc,
+};
 
 use securanet_model::contacts::{Book, Card, CardChange};
 
-use super::{Contact, Index, Needle, vcard::VCard};
+use super::{Contact, Field, Index, Needle, company::is_own_card, vcard::VCard};
 
 /// Memory of an entry besides its texts.
 const ENTRY_BYTES: usize = 350;
@@ -65,6 +69,8 @@ pub struct BookCopy {
     pub(super) size_bytes: usize,
     cards: BTreeMap<String, (Index, Arc<Entry>)>,
     tombstones: BTreeMap<String, u64>,
+    /// How often the cards of this server's accounts and lists have each alias, in its comparable form.
+    own_aliases: HashMap<String, usize>,
 }
 
 impl BookCopy {
@@ -100,6 +106,11 @@ impl BookCopy {
         cards.filter(move |(index, _)| needles.is_none_or(|needles| needles.iter().any(|needle| needle.is_in(index))))
     }
 
+    /// Whether the card of one of this server's accounts or lists has this alias, in its comparable form.
+    pub(super) fn has_own_alias(&self, alias: &str) -> bool {
+        self.own_aliases.contains_key(alias)
+    }
+
     pub(super) fn is_complete(&self) -> bool {
         self.position == Position::end_of(&self.book)
     }
@@ -111,7 +122,7 @@ impl BookCopy {
             _ => Position::end_of(&book),
         };
         for CardChange { number, name, card } in changes {
-            self.size_bytes -= self.cards.remove(&name).as_ref().map_or(0, size_bytes);
+            self.remove(&name);
             let Some(card) = card else {
                 self.tombstones.insert(name, number);
                 continue;
@@ -120,12 +131,28 @@ impl BookCopy {
             let entry = Entry { number, name: name.clone(), card };
             let indexed = (Index::of(&entry.contact()), Arc::new(entry));
             self.size_bytes += size_bytes(&indexed);
+            for alias in indexed.0.values(Field::Alias).filter(|_| is_own_card(&name)) {
+                *self.own_aliases.entry(alias.to_owned()).or_default() += 1;
+            }
             self.cards.insert(name, indexed);
         }
         if book.horizon > self.book.horizon {
             self.tombstones.retain(|_, number| *number > book.horizon);
         }
         self.book = book;
+    }
+
+    fn remove(&mut self, name: &str) {
+        let Some(indexed) = self.cards.remove(name) else { return };
+        self.size_bytes -= size_bytes(&indexed);
+        for alias in indexed.0.values(Field::Alias).filter(|_| is_own_card(name)) {
+            match self.own_aliases.get_mut(alias) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => {
+                    self.own_aliases.remove(alias);
+                }
+            }
+        }
     }
 
     /// Its memory.

@@ -2,7 +2,7 @@
 //!
 //! The store that leads the directory group does it after each change of the directory, so nothing crosses the WAN
 //! but the changed cards. It reads the accounts and lists that the directory's table of changes names; all of them
-//! only if that table cannot say, if an alias is gone, or after [`COMPARE_ALL_AFTER`].
+//! only if that table cannot say, if an alias is gone, after [`COMPARE_ALL_AFTER`], and daily.
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,11 @@ use securanet_model::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name, comparable, source_prefix,
+    AddressBooks, BookError, BookOwner, CompanyCard, Contact, Field, Kind, card_name,
+    company::{is_own_card, replacing},
+    comparable,
+    copy::BookCopy,
+    source_prefix,
     vcard::VCard,
 };
 use crate::store::client::StoreClient;
@@ -33,15 +37,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// After a run the task also pauses this many times as long as the run took, up to [`PAUSE_MAX`].
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(20);
-/// A run this long after the last complete one compares all cards again: a former leader may have written an old card.
+/// This long after it became the leader, a store compares all cards again: a former leader may have written an old card.
 const COMPARE_ALL_AFTER: Duration = Duration::from_secs(3600);
-
-/// How far the cards are current.
-#[derive(Clone, Copy)]
-struct Progress {
-    cursor: Cursor,
-    compared_all: Instant,
-}
+/// Interval of further comparisons, for a change of the leader that was too short to be noticed.
+const COMPARE_ALL_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// All accounts and lists that no source manages.
 ///
@@ -92,6 +91,7 @@ pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
     let changes = books.store.store().watch(Topic::Directory);
     let mut done = None;
     let mut progress = None;
+    let mut compare_all_at = Instant::now() + COMPARE_ALL_AFTER;
     loop {
         sleep(PAUSE).await;
         let seen = Some(*changes.borrow());
@@ -99,6 +99,11 @@ pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
         if !is_leader() || books.check_level(BookOwner::Company).is_err() {
             done = None;
             progress = None;
+            compare_all_at = began + COMPARE_ALL_AFTER;
+        } else if began >= compare_all_at {
+            done = None;
+            progress = None;
+            compare_all_at = began + COMPARE_ALL_EVERY;
         } else if done != seen {
             match run(books, progress).await {
                 Ok(reached) => {
@@ -113,22 +118,20 @@ pub async fn follow(books: &AddressBooks, is_leader: impl Fn() -> bool) {
 }
 
 /// Brings the cards up to date. Without a result, the next run compares all cards.
-async fn run(books: &AddressBooks, progress: Option<Progress>) -> Result<Option<Progress>, BookError> {
+async fn run(books: &AddressBooks, mut progress: Option<Cursor>) -> Result<Option<Cursor>, BookError> {
     if books.store.store().level(GroupId::DIRECTORY) < Level::CHANGES {
         return update_all(books).await.map(|_| None);
     }
-    let mut progress = progress.filter(|progress| progress.compared_all.elapsed() < COMPARE_ALL_AFTER);
     loop {
-        let Changed { rows, cursor, has_more } =
-            books.store.read(queries::changed_entries(progress.map(|known| known.cursor))).await?;
-        let (changed, known) = match rows.zip(progress) {
-            Some((changed, known)) if !has_stale_alias(books, &changed).await? => (changed, known),
+        let Changed { rows, cursor, has_more } = books.store.read(queries::changed_entries(progress)).await?;
+        let changed = match rows.filter(|_| progress.is_some()) {
+            Some(changed) if !has_stale_alias(books, &changed).await? => changed,
             _ => {
                 let is_complete = update_all(books).await?;
-                return Ok(is_complete.then(|| Progress { cursor, compared_all: Instant::now() }));
+                return Ok(is_complete.then_some(cursor));
             }
         };
-        progress = update_changed(books, changed).await?.then_some(Progress { cursor, ..known });
+        progress = update_changed(books, changed).await?.then_some(cursor);
         if !has_more {
             return Ok(progress);
         }
@@ -146,18 +149,13 @@ async fn has_stale_alias(books: &AddressBooks, changed: &[OwnedEntry]) -> Result
         return Ok(false);
     }
     let copy = books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
-    let mut own = copy.candidates(None, "").filter(|(_, entry)| is_own_card(&entry.name));
-    Ok(own.any(|(index, _)| index.values(Field::Alias).any(|alias| addresses.contains(alias))))
-}
-
-fn is_own_card(name: &str) -> bool {
-    name.starts_with("account-") || name.starts_with("list-")
+    Ok(addresses.iter().any(|address| copy.has_own_alias(address)))
 }
 
 /// Returns whether all cards were stored.
 async fn update_all(books: &AddressBooks) -> Result<bool, BookError> {
     let cards = entries(&books.store).await?.iter().filter_map(card_of).collect();
-    let is_complete = replace(books, is_own_card, cards).await?;
+    let is_complete = replace(books, None, cards).await?;
     remove_unused_details(books).await?;
     Ok(is_complete)
 }
@@ -170,9 +168,10 @@ async fn update_changed(books: &AddressBooks, changed: Vec<OwnedEntry>) -> Resul
     };
     let changed: HashMap<_, _> = changed.into_iter().map(|(owner, entry)| (name_of(owner), entry)).collect();
     let cards = changed.values().flatten().filter_map(card_of).collect();
-    let is_complete = replace(books, |name| changed.contains_key(name), cards).await?;
+    let names = changed.keys().cloned().collect();
+    let is_complete = replace(books, Some(names), cards).await?;
     let details = books.open(BookOwner::Company, DETAILS_BOOK, Freshness::Now).await?;
-    let has_unused_details = details.entries().any(|entry| changed.get(&entry.name).is_some_and(Option::is_none));
+    let has_unused_details = changed.iter().any(|(name, entry)| entry.is_none() && details.get(name).is_some());
     drop(details);
     if has_unused_details {
         remove_unused_details(books).await?;
@@ -180,22 +179,41 @@ async fn update_changed(books: &AddressBooks, changed: Vec<OwnedEntry>) -> Resul
     Ok(is_complete)
 }
 
-/// Replaces the cards with these names, and removes those of removed sources. Returns whether all were stored.
-async fn replace(
-    books: &AddressBooks,
-    is_replaced: impl Fn(&str) -> bool,
-    cards: Vec<CompanyCard>,
-) -> Result<bool, BookError> {
+/// Replaces the cards with these names, or all own cards, and removes those of removed sources. Returns whether all were
+/// stored.
+async fn replace(books: &AddressBooks, names: Option<Vec<String>>, cards: Vec<CompanyCard>) -> Result<bool, BookError> {
     let sources: Vec<_> =
         books.store.sources(Freshness::Now).await?.iter().map(|source| source_prefix(&source.name)).collect();
-    let is_of_removed_source =
-        |name: &str| name.starts_with("source-") && !sources.iter().any(|prefix| name.starts_with(prefix));
-    let commands = books.company_changes(|name| is_replaced(name) || is_of_removed_source(name), cards).await?;
+    let copy = books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await?;
+    let mut commands = match names {
+        Some(names) => replacing(names.iter().filter_map(|name| copy.get(name)), cards),
+        None => replacing(copy.entries().filter(|entry| is_own_card(&entry.name)), cards),
+    };
+    let removed = cards_of_removed_sources(&copy, &sources);
+    drop(copy);
+    commands.extend(removed.into_iter().map(|name| BookCommand::DeleteCard(name, Condition::None)));
     let refusal = books.change_company(commands).await?;
     if let Some(reason) = &refusal {
         tracing::warn!(reason, "card not added to the company address list");
     }
     Ok(refusal.is_none())
+}
+
+/// The names of the cards of other sources than those with these prefixes, whose cards are skipped.
+fn cards_of_removed_sources(copy: &BookCopy, prefixes: &[String]) -> Vec<String> {
+    let mut names = Vec::new();
+    let mut after = "source-".to_owned();
+    loop {
+        let next = copy.candidates(None, &after).next().map(|(_, entry)| entry.name.clone());
+        let Some(name) = next.filter(|name| name.starts_with("source-")) else { return names };
+        after = match prefixes.iter().find(|prefix| name.starts_with(prefix.as_str())) {
+            Some(prefix) => format!("{prefix}{}", char::MAX).max(name),
+            None => {
+                names.push(name.clone());
+                name
+            }
+        };
+    }
 }
 
 /// The details are read first, so that those of an account that is added meanwhile stay.

@@ -94,3 +94,18 @@ async fn card_follows_the_aliases_of_its_account() {
         assert_eq!(count_scans(&shards) - scans_before, scans, "{expected:?}");
     }
 }
+
+#[tokio::test]
+async fn only_cards_of_removed_sources_are_found() {
+    let (shards, _) = Shards::with_directory(Level::NEWEST, 2);
+    let books = AddressBooks::new(StoreClient::new(shards.clone()));
+    run(&books, None).await.unwrap();
+    let mut contact = Contact::default();
+    contact.add(Field::Name, "Ann");
+    let names = ["source-a_1", "source-b_1", "source-b_2", "source-bb_1", "source-c_1", "team"];
+    let puts = names.map(|name| CompanyCard::new(name, &contact, None).put());
+    assert_eq!(books.change_company(puts.into()).await.unwrap(), None);
+    let copy = books.open(BookOwner::Company, COMPANY_BOOK, Freshness::Now).await.unwrap();
+    let removed = cards_of_removed_sources(&copy, &["source-b_".to_owned(), "source-c_".to_owned()]);
+    assert_eq!(removed, ["source-a_1.vcf", "source-bb_1.vcf"]);
+}

@@ -2,7 +2,8 @@
 //!
 //! Earlier releases stored addresses as typed, so the directory may contain some that are no longer permitted. They
 //! keep working in their exact form, and no new address may be another spelling of one of them. Finding them requires a
-//! scan of all addresses, so the result is cached; usually it is empty.
+//! scan of all addresses, so the result is cached; usually it is empty. The table of changes says whether it is still
+//! complete.
 
 use std::{
     collections::HashMap,
@@ -16,8 +17,10 @@ use securanet_gateway::{
         visible::visible,
     },
     model::{
-        Address,
+        Address, GroupId,
+        changes::{CardOwner, Changed, Cursor, OwnedEntry},
         directory::{Account, Alias, DirectoryQuery, List, Page},
+        level::Level,
         queries::{self, TypedQuery},
     },
     store::client::StoreClient,
@@ -26,7 +29,7 @@ use tokio::sync::Mutex;
 
 use crate::ApiError;
 
-/// Lifetime of the cache. During an upgrade, a gateway of an earlier release may add further ones.
+/// Time after which the cache is checked. During an upgrade, a gateway of an earlier release may add further ones.
 const CACHE_LIFETIME: Duration = Duration::from_secs(600);
 /// Addresses per page of the directory.
 const PAGE_ROWS: u32 = 1000;
@@ -40,23 +43,44 @@ struct UnnormalisedAddresses {
     same_as: HashMap<String, Address>,
 }
 
+/// The result of a scan.
+struct Scanned {
+    addresses: Arc<UnnormalisedAddresses>,
+    begun: Instant,
+    /// When it was last known to be complete.
+    checked: Instant,
+    /// The last change of the directory before that; `None` below the level of the table of changes.
+    cursor: Option<Cursor>,
+}
+
 /// Cache of the addresses that are not normalised.
 #[derive(Default)]
-pub(crate) struct UnnormalisedNames(Mutex<Option<(Instant, Arc<UnnormalisedAddresses>)>>);
+pub(crate) struct UnnormalisedNames(Mutex<Option<Scanned>>);
 
 impl UnnormalisedNames {
-    async fn get(&self, client: &StoreClient, age_max: Duration) -> Result<Arc<UnnormalisedAddresses>, ApiError> {
+    /// All such addresses, and perhaps removed ones; without those that were removed before `scanned_after`.
+    async fn get(
+        &self,
+        client: &StoreClient,
+        scanned_after: Option<Instant>,
+    ) -> Result<Arc<UnnormalisedAddresses>, ApiError> {
         // Concurrent requests wait for the lock and share the result.
         let mut known = self.0.lock().await;
-        if let Some((since, unnormalised)) = known.as_ref()
-            && since.elapsed() <= age_max
+        if let Some(scanned) = known.as_mut()
+            && scanned_after.is_none_or(|after| scanned.begun >= after)
+            && (scanned.checked.elapsed() <= CACHE_LIFETIME || scanned.renew(client).await?)
         {
-            return Ok(Arc::clone(unnormalised));
+            return Ok(Arc::clone(&scanned.addresses));
         }
-        let since = Instant::now();
-        let unnormalised = Arc::new(read(client).await?);
-        *known = Some((since, Arc::clone(&unnormalised)));
-        Ok(unnormalised)
+        let begun = Instant::now();
+        let cursor = if client.store().level(GroupId::DIRECTORY) >= Level::CHANGES {
+            Some(client.read(queries::changed_entries(None)).await?.cursor)
+        } else {
+            None
+        };
+        let addresses = Arc::new(read(client).await?);
+        *known = Some(Scanned { addresses: Arc::clone(&addresses), begun, checked: begun, cursor });
+        Ok(addresses)
     }
 
     /// The address under which a new account, alias or list is stored. One that exists exactly as typed stays as it is:
@@ -69,12 +93,12 @@ impl UnnormalisedNames {
         alias_target: Option<&Address>,
     ) -> Result<Address, ApiError> {
         let asked = Instant::now();
-        let mut unnormalised = self.get(client, CACHE_LIFETIME).await?;
+        let mut unnormalised = self.get(client, None).await?;
         let new = name::new_address(typed);
         let found = |unnormalised: &UnnormalisedAddresses| unnormalised.same_as(typed, new.as_ref().ok());
         if found(&unnormalised).is_some() {
             // It may have been removed since the scan.
-            unnormalised = self.get(client, asked.elapsed()).await?;
+            unnormalised = self.get(client, Some(asked)).await?;
         }
         match found(&unnormalised) {
             Some(Same::Exactly(stored)) => Ok(stored),
@@ -82,6 +106,33 @@ impl UnnormalisedNames {
             _ => Ok(new?),
         }
     }
+}
+
+impl Scanned {
+    /// Reads the changes since the last check. Returns whether they are all known, and have only normalised addresses.
+    async fn renew(&mut self, client: &StoreClient) -> Result<bool, ApiError> {
+        let begun = Instant::now();
+        while self.cursor.is_some() {
+            let Changed { rows, cursor, has_more } = client.read(queries::changed_entries(self.cursor)).await?;
+            if !rows.is_some_and(|rows| rows.iter().all(is_normalised)) {
+                break;
+            }
+            self.cursor = Some(cursor);
+            if !has_more {
+                self.checked = begun;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Whether all addresses in a change are normalised.
+fn is_normalised((owner, entry): &OwnedEntry) -> bool {
+    // Each address that is added or removed is reported like that of a list.
+    let changed = if let CardOwner::List(address) = owner { Some(address) } else { None };
+    let of_entry = entry.iter().flat_map(|entry| entry.aliases.iter().chain([&entry.address]));
+    of_entry.chain(changed).all(|address| name::normal_form(address).as_ref() == Some(address))
 }
 
 /// How a new address matches a stored one.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, join_all, try_join_all};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use securanet_model::{
     Answer, BlobId, Command, Execute, Freshness, GroupId, Query, ReplicaId, Reply, StoreError,
     level::{Level, Levels},
@@ -121,7 +121,7 @@ impl Groups {
         let flusher = Flusher::new(stores.state.clone(), replicas, unflushed_bytes, settings.fatal.clone());
         let blobs = stores.blobs.clone();
         let clock = settings.clock.clone();
-        let router = Router { groups, blobs, clock, network, gate, levels };
+        let router = Router { groups: RwLock::new(groups), blobs, clock, network, gate, levels };
         let inner = Inner {
             settings,
             router: Arc::new(router),
@@ -150,7 +150,7 @@ impl Groups {
         let inner = &self.0;
         let mut tasks = inner.tasks.lock();
         let beats = watch::Sender::new(());
-        for group in inner.router.groups.values() {
+        for group in inner.router.all() {
             tasks.spawn(heartbeat::follow(group.clone(), beats.subscribe()));
             let recovering = group.clone();
             tasks.spawn(async move { recovering.recover().await });
@@ -175,14 +175,14 @@ impl Groups {
 
     /// Returns when all groups have a leader and have applied what they acknowledged before this start.
     pub async fn ready(&self) {
-        join_all(self.0.router.groups.values().map(|group| group.wait_ready())).await;
+        join_all(self.0.router.all().iter().map(|group| group.wait_ready())).await;
     }
 
     /// Whether [`Groups::ready`] would return at once. Until then no blob may be deleted: the state does not yet
     /// contain all references.
     #[must_use]
     pub fn replayed(&self) -> bool {
-        self.0.router.groups.values().all(|group| group.is_ready())
+        self.0.router.all().iter().all(|group| group.is_ready())
     }
 
     /// The gRPC service for requests of other nodes to these groups.
@@ -229,7 +229,8 @@ impl Groups {
 
     /// The groups of this node, ascending.
     pub fn ids(&self) -> impl Iterator<Item = GroupId> {
-        self.0.router.groups.keys().copied()
+        let ids: Vec<GroupId> = self.0.router.groups.read().keys().copied().collect();
+        ids.into_iter()
     }
 
     /// Raises the level of each group that this node leads and that is lower; returns how many there were. All stores
@@ -288,7 +289,7 @@ impl Groups {
     /// stops: otherwise the others would wait for an election, and until then send requests to a node that no longer
     /// listens. Groups without a suitable voter stay.
     pub async fn resign(&self) {
-        let resigned = join_all(self.0.router.groups.values().map(|group| group.resign())).await;
+        let resigned = join_all(self.0.router.all().iter().map(|group| group.resign())).await;
         let left = resigned.into_iter().filter(|resigned| !resigned).count();
         if left > 0 {
             tracing::info!(
@@ -300,7 +301,7 @@ impl Groups {
 
     /// Like [`Groups::resign`], and leadership does not return until the groups are opened again.
     pub async fn retire(&self) {
-        self.0.router.groups.values().for_each(|group| group.retire());
+        self.0.router.all().iter().for_each(|group| group.retire());
         self.resign().await;
     }
 
@@ -337,7 +338,7 @@ impl Groups {
     /// Those of [`Groups::query`].
     pub async fn totals(&self) -> Result<Vec<(GroupId, Totals)>, StoreError> {
         let mut totals = Vec::new();
-        for group in self.0.router.groups.values() {
+        for group in self.0.router.all() {
             match group.query(Query::Totals, Freshness::Now).await?.0 {
                 Answer::Totals(sums) => totals.push((group.id(), sums)),
                 Answer::WrongGroup => {}
@@ -350,7 +351,7 @@ impl Groups {
     /// The status of each group on this node, ascending by group.
     #[must_use]
     pub fn status(&self) -> Vec<GroupStatus> {
-        self.0.router.groups.values().map(|group| group.status()).collect()
+        self.0.router.all().iter().map(|group| group.status()).collect()
     }
 
     /// Blobs that this node waits for: those of appends at the gate, and those that its replicas are missing, as far as
@@ -358,7 +359,7 @@ impl Groups {
     #[must_use]
     pub fn awaited(&self) -> (u64, u64) {
         let (blobs, bytes) = self.0.router.gate.awaited();
-        (blobs + self.0.router.groups.values().map(|group| group.missing_blobs()).sum::<u64>(), bytes)
+        (blobs + self.0.router.all().iter().map(|group| group.missing_blobs()).sum::<u64>(), bytes)
     }
 
     /// Whether this node leads a group, as far as it knows; false for a group that it does not have.
@@ -394,7 +395,8 @@ impl Groups {
     pub async fn shutdown(&self) -> Result<(), RaftError> {
         let inner = &self.0;
         inner.draining.send_replace(true);
-        let groups = || inner.router.groups.values();
+        let all = inner.router.all();
+        let groups = || all.iter();
         groups().for_each(|group| group.batcher.close());
         if timeout(DRAIN_TIMEOUT, join_all(groups().map(|group| group.batcher.drained()))).await.is_err() {
             tracing::warn!("pending requests not committed in time, shutting down without them");
@@ -429,7 +431,8 @@ impl Inner {
     }
 
     async fn purge(&self) {
-        let groups = || self.router.groups.values();
+        let all = self.router.all();
+        let groups = || all.iter();
         let log_bytes = groups().map(|group| group.log_bytes()).sum();
         join_all(groups().map(|group| group.purge(&self.settings, self.hold.as_deref(), log_bytes))).await;
     }
@@ -446,16 +449,16 @@ impl Inner {
             Err(error) => tracing::error!(%error, "state flush failed; check the disk"),
         }
         let clocks = self.router.network.clocks();
-        for group in self.router.groups.values() {
+        for group in self.router.all() {
             group.incoming_snapshot.drop_expired();
             group.replica.drop_expired_snapshot();
             group.latest_stamp().into_iter().for_each(|stamp| clocks.stamped(stamp));
         }
-        let statuses: Vec<GroupStatus> = self.router.groups.values().map(|group| group.status()).collect();
+        let statuses: Vec<GroupStatus> = self.router.all().iter().map(|group| group.status()).collect();
         statuses.iter().for_each(|status| self.gauges.publish(status));
         crate::metric::awaited(Groups(self.clone()).awaited());
         crate::metric::clocks(&clocks.all());
-        let apart = self.router.groups.values().find_map(|group| group.clock_difference());
+        let apart = self.router.all().iter().find_map(|group| group.clock_difference());
         self.clock_alarm.check(apart, &statuses, Instant::now());
     }
 }

@@ -95,7 +95,7 @@ mod tests {
         let stores = Stores::in_memory();
         let groups = open(&stores).await;
         let (router, shard) = (groups.router(), GroupId::new(1));
-        let check = || async { router.check_level(router.group(shard).unwrap(), Level::SECOND).await };
+        let check = || async { router.check_level(&router.group(shard).unwrap(), Level::SECOND).await };
         groups.learn_levels(&Levels::new(Vec::new(), vec!["b".to_owned(), "g".to_owned()]));
         let refused = check().await.unwrap_err();
         assert!(refused.to_string().ends_with("upgrade b, g"), "{refused}");

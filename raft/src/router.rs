@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::RwLock;
 use securanet_blob::{BlobStore, Lease, intake::LEASE_MILLIS};
 use securanet_model::{Answer, BlobId, Command, Execute, Freshness, GroupId, Query, StoreError, UnixMillis};
 use securanet_wire::{
@@ -26,7 +27,8 @@ use crate::{
 
 /// Routes requests and queries to groups, and checks requests.
 pub(crate) struct Router {
-    pub(crate) groups: BTreeMap<GroupId, Arc<Group>>,
+    /// The replicas on this node. Written only when one is created or deleted.
+    pub(crate) groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     pub(crate) blobs: Arc<BlobStore>,
     pub(crate) clock: Clock,
     pub(crate) network: Network,
@@ -35,8 +37,14 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn group(&self, id: GroupId) -> Result<&Arc<Group>, StoreError> {
-        self.groups.get(&id).ok_or(StoreError::NoGroup(id))
+    /// This node's replica of a group. A deleted replica keeps its rows until the last reference is dropped.
+    pub(crate) fn group(&self, id: GroupId) -> Result<Arc<Group>, StoreError> {
+        self.groups.read().get(&id).cloned().ok_or(StoreError::NoGroup(id))
+    }
+
+    /// The replicas on this node, ascending by group.
+    pub(crate) fn all(&self) -> Vec<Arc<Group>> {
+        self.groups.read().values().cloned().collect()
     }
 
     /// Commits a request that another node has forwarded.
@@ -49,7 +57,7 @@ impl Router {
     /// Commits a request that another node has forwarded, and that has its blobs. Only if this node leads the group, so
     /// that no request is forwarded twice.
     pub(crate) async fn execute_from(&self, request: Execute, from: &str) -> Outcome {
-        let group = self.group(request.group)?;
+        let group = &self.group(request.group)?;
         group.check_leads()?;
         self.check_level(group, request.level()).await?;
         self.execute_here(group, request, Some(from)).await
@@ -68,7 +76,7 @@ impl Router {
     }
 
     pub(crate) fn groups_count(&self) -> usize {
-        self.groups.len()
+        self.groups.read().len()
     }
 
     /// Protects the blobs of a request from garbage collection until an entry names them, however old they are.
@@ -99,7 +107,7 @@ impl Router {
 
     /// Fetches missing blobs that a state names, to read them.
     pub(crate) async fn read_through(&self, id: GroupId, blobs: &[BlobId]) -> Result<(), StoreError> {
-        let group = self.group(id)?;
+        let group = &self.group(id)?;
         let missing = self.gate.hold(blobs.to_vec()).await.map_err(StoreError::Unavailable)?;
         let nowhere = |blob| StoreError::Damaged(format!("no member of group {id} has blob {blob}"));
         self.fetch_all(group, None, missing, Urgency::Commit, nowhere).await

@@ -64,14 +64,14 @@ impl ReplicationService {
         server.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn group(&self, id: GroupId, target: u64) -> Result<&Arc<Group>, String> {
+    fn group(&self, id: GroupId, target: u64) -> Result<Arc<Group>, String> {
         let group = self.router.group(id).map_err(|error| error.to_string())?;
         group.check_target(&[target])?;
         Ok(group)
     }
 
     /// The same for a request of a candidate or leader, unless that replica was removed.
-    fn group_for(&self, id: GroupId, target: u64, sender: &Ballot) -> Result<&Arc<Group>, String> {
+    fn group_for(&self, id: GroupId, target: u64, sender: &Ballot) -> Result<Arc<Group>, String> {
         let group = self.group(id, target)?;
         let fenced = group.check_not_removed(sender.replica);
         fenced.inspect_err(|why| tracing::warn!(why, "request of a removed replica refused"))?;
@@ -209,8 +209,7 @@ impl Replication for ReplicationService {
                 return Err(Status::invalid_argument("snapshot stream must begin with its header"));
             }
         };
-        let group =
-            self.group_for(begin.group, begin.target, &begin.vote).map_err(Status::failed_precondition)?.clone();
+        let group = self.group_for(begin.group, begin.target, &begin.vote).map_err(Status::failed_precondition)?;
         let (answers, waiting) = mpsc::channel(8);
         tokio::spawn(snapshots::receive(group, begin, frames, answers));
         let answers = ReceiverStream::new(waiting).map(|taken| Ok(taken_to_wire(taken)));

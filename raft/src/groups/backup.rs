@@ -48,6 +48,6 @@ impl Groups {
     /// # Errors
     /// [`StoreError::NoGroup`]; [`StoreError::Unavailable`] while the replica replays its log or is missing blobs.
     pub fn hold_state(&self, group: GroupId) -> Result<HeldState, StoreError> {
-        self.0.held_views.hold(self.0.router.group(group)?)
+        self.0.held_views.hold(&*self.0.router.group(group)?)
     }
 }

@@ -21,7 +21,7 @@ impl Groups {
         let pins = self.0.log.pins();
         let mut reachable: Vec<bool> = blobs.iter().map(|blob| pins.contains(blob)).collect();
         let query = Query::BlobsReachable(blobs.to_vec());
-        for group in self.0.router.groups.values() {
+        for group in self.0.router.all() {
             let (view, spaces) = group.replica.all_views();
             spaces.into_iter().try_for_each(|space| mark_named(&*view, space, &query, &mut reachable))?;
         }

@@ -199,6 +199,14 @@ impl Replication for Voter {
     async fn have(&self, _: Request<proto::HaveRequest>) -> Result<Response<proto::HaveReply>, Status> {
         not_needed()
     }
+
+    async fn query(&self, _: Request<proto::QueryRequest>) -> Result<Response<proto::QueryReply>, Status> {
+        not_needed()
+    }
+
+    async fn claim(&self, _: Request<proto::ClaimRequest>) -> Result<Response<proto::ClaimReply>, Status> {
+        not_needed()
+    }
 }
 
 struct Addresses(BTreeMap<String, SocketAddr>);

@@ -70,6 +70,16 @@ pub fn fuzz_replication(data: &[u8]) {
     if let Some(outcome) = accepted(data, had_from_wire) {
         assert_eq!(had_from_wire(had_to_wire(outcome.clone())), Ok(outcome));
     }
+    if let Some(query) = accepted(data, relayed_query_from_wire) {
+        assert_eq!(relayed_query_from_wire(relayed_query_to_wire("a", query.0, &query.1, query.2)), Ok(query));
+    }
+    if let Some(reply) = accepted(data, relayed_answer_from_wire) {
+        assert_eq!(relayed_answer_from_wire(relayed_answer_to_wire(&reply.0, reply.1)), Ok(reply));
+    }
+    if let Some((node, blob)) = accepted(data, claim_from_wire) {
+        assert_eq!(claim_from_wire(claim_to_wire(&node, blob)), Ok((node, blob)));
+    }
+    drop(accepted(data, fetcher_from_wire));
     // Decoded only: the encoder does not take these types.
     drop(accepted(data, blob_step_from_wire));
     drop(accepted(data, super::snapshot_frame_from_wire));
@@ -158,6 +168,7 @@ mod tests {
     }
 
     fn seeds() -> Vec<Vec<u8>> {
+        use securanet_model::{Answer, Freshness, Query, level::Level};
         let (node, group) = ("node-1".to_owned(), GroupId::new(3));
         let vote = RequestVote {
             node: node.clone(),
@@ -196,6 +207,9 @@ mod tests {
             blob_request_to_wire(blob_request(HOLDERS_MAX)).encode_to_vec(),
             have_to_wire(&have_request(2)).encode_to_vec(),
             had_to_wire(Ok(())).encode_to_vec(),
+            relayed_query_to_wire("node-1", group, &Query::Totals, Freshness::Within(9)).encode_to_vec(),
+            relayed_answer_to_wire(&Ok((Answer::WrongGroup, 7)), Level::SECOND).encode_to_vec(),
+            claim_to_wire("node-1", blob_request(0).blob).encode_to_vec(),
             had_to_wire(Err("no".to_owned())).encode_to_vec(),
             blob_frame(proto::blob_frame::Frame::Bytes(Bytes::from_static(b"abc"))),
             blob_frame(proto::blob_frame::Frame::Checksum(7)),

@@ -7,6 +7,7 @@
 mod append;
 pub mod fuzz;
 mod pack;
+mod relayed;
 mod requests;
 mod snapshot;
 
@@ -15,6 +16,10 @@ pub use append::{
 };
 pub use append::{replies_from_wire, replies_to_wire};
 pub use pack::{Packer, Unpacker, packing_from_wire, packing_to_wire};
+pub use relayed::{
+    claim_from_wire, claim_to_wire, fetcher_from_wire, relayed_answer_from_wire, relayed_answer_to_wire,
+    relayed_query_from_wire, relayed_query_to_wire,
+};
 pub use requests::{
     ReplicaRequest, ReplicaState, RequestVote, TransferOutcome, TransferRequest, VoteOutcome, Voted, forward_from_wire,
     forward_to_wire, read_index_from_wire, read_index_to_wire, replica_from_wire, replica_to_wire,

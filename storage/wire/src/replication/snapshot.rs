@@ -214,7 +214,7 @@ pub fn blob_request_from_wire(request: proto::BlobRequest) -> Result<BlobRequest
     Ok(BlobRequest { node, blob, holders: request.holders, urgency })
 }
 
-fn blob_name(tenant: u32, hash: &[u8]) -> Result<BlobId, WireError> {
+pub(super) fn blob_name(tenant: u32, hash: &[u8]) -> Result<BlobId, WireError> {
     let hash = hash.try_into().map_err(|_| WireError::Field("hash"))?;
     Ok(BlobId { tenant: TenantId::new(tenant), hash })
 }

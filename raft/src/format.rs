@@ -11,6 +11,8 @@
 //! group u32 | 0x03              LogIdRow      the last purged entry
 //! group u32 | 0x04              FenceRow      removed replicas, whose requests are refused; absent is none
 //! 0u32      | 0x05              SyncedRow     the number of the last synced write, of all groups
+//! group u32 | 0x06              MarkerRow     the replica was created from the layout; written with its identity
+//! 0u32      | 0x07 | group u32 | replica u64  TombstoneRow  this replica was deleted, and never runs again
 //! group u32 | 0x10 | index u64  EntryRow      an entry
 //! ```
 //! The state store, in the space that no engine generation uses:
@@ -28,6 +30,7 @@ use openraft::{EntryPayload, entry::RaftEntry};
 use securanet_kv::KeyRange;
 use securanet_model::{
     BlobId, GroupId,
+    placement::PlacementName,
     record::{self, RecordError},
 };
 use serde::{Deserialize, Serialize};
@@ -53,6 +56,8 @@ const VOTE: u8 = 0x02;
 const PURGED: u8 = 0x03;
 const FENCE: u8 = 0x04;
 const SYNCED: u8 = 0x05;
+const MARKER: u8 = 0x06;
+const TOMBSTONE: u8 = 0x07;
 const ENTRY: u8 = 0x10;
 
 /// Generation of a group's space in the state that holds the replica's own rows.
@@ -105,6 +110,30 @@ pub(crate) fn synced_key() -> Vec<u8> {
     log_key(GroupId::DIRECTORY, SYNCED)
 }
 
+pub(crate) fn marker_key(group: GroupId) -> Vec<u8> {
+    log_key(group, MARKER)
+}
+
+/// With the keys of the directory group, so that it outlasts the rows of its own group.
+pub(crate) fn tombstone_key(group: GroupId, replica: u64) -> Vec<u8> {
+    let mut key = log_key(GroupId::DIRECTORY, TOMBSTONE);
+    key.extend_from_slice(&group.get().to_be_bytes());
+    key.extend_from_slice(&replica.to_be_bytes());
+    key
+}
+
+/// The tombstones of a group.
+pub(crate) fn tombstone_range(group: GroupId) -> KeyRange {
+    let mut end = tombstone_key(group, u64::MAX);
+    end.push(0);
+    KeyRange::new(tombstone_key(group, 0), end)
+}
+
+/// All keys of a shard, in the log or in the state.
+pub(crate) fn group_range(group: GroupId) -> KeyRange {
+    KeyRange::new(group.get().to_be_bytes().to_vec(), group.get().saturating_add(1).to_be_bytes().to_vec())
+}
+
 pub(crate) fn entry_key(group: GroupId, index: u64) -> Vec<u8> {
     let mut key = log_key(group, ENTRY);
     key.extend_from_slice(&index.to_be_bytes());
@@ -144,6 +173,19 @@ pub(crate) struct IdentityRow {
     /// Its replica id.
     pub(crate) replica: u64,
 }
+
+/// The origin of a replica that the settings do not name.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MarkerRow {
+    /// The placement of its shard; none if that was lost with the log.
+    pub(crate) placement: Option<PlacementName>,
+    /// Whether it is the shard's first voter.
+    pub(crate) is_founder: bool,
+}
+
+/// A deleted replica, which its key names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct TombstoneRow {}
 
 /// The replicas of a group that an operator has removed by recovering the group. Their ids are never reused.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -308,6 +350,10 @@ mod tests {
         assert_eq!(purged_key(group), [1, 2, 3, 4, 3]);
         assert_eq!(fence_key(group), [1, 2, 3, 4, 4]);
         assert_eq!(record::encode(&FenceRow { replicas: [3, 300].into() }), [1, 2, 3, 0xac, 2]);
+        assert_eq!(marker_key(group), [1, 2, 3, 4, 6]);
+        assert_eq!(record::encode(&MarkerRow { placement: None, is_founder: true }), [1, 0, 1]);
+        assert_eq!(tombstone_key(group, 9), [0, 0, 0, 0, 7, 1, 2, 3, 4, 0, 0, 0, 0, 0, 0, 0, 9]);
+        assert_eq!(record::encode(&TombstoneRow {}), [1]);
         assert_eq!(synced_key(), [0, 0, 0, 0, 5]);
         assert_eq!(record::encode(&SyncedRow { number: 300 }), [1, 0xac, 2]);
         assert_eq!(entry_key(group, 0x0506), [1, 2, 3, 4, 0x10, 0, 0, 0, 0, 0, 0, 5, 6]);

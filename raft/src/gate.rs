@@ -8,10 +8,13 @@
 //! written to disk as it arrives, so that memory does not depend on its size, and exists only if its checksum matches
 //! ([`frames`]).
 //!
+//! When the stores of a site have different shards, they agree on the one that fetches a blob ([`site`]).
+//!
 //! When no member can provide a blob, the append fails, and its sender retries.
 
 mod fetch;
 mod frames;
+mod site;
 mod sources;
 
 use std::{
@@ -28,9 +31,12 @@ use securanet_model::{BlobId, GroupId};
 pub(crate) use securanet_wire::replication::Urgency;
 use tokio::time::Instant;
 
-use self::fetch::{Fetches, Permits};
 pub(crate) use self::frames::checksum;
 pub(crate) use self::sources::{Distance, Holders, Source};
+use self::{
+    fetch::{Fetches, Permits},
+    site::Claims,
+};
 use crate::{FatalHook, metric::GateMetrics, network::Network, runtime::spawn_blocking, settings::Clock};
 
 /// The result of a fetch. An error is returned to those that wait, and is not remembered.
@@ -71,6 +77,9 @@ pub(crate) struct Gate {
     fetches: Mutex<Fetches>,
     /// Nodes of the same site that did not respond, and when.
     silent: Mutex<BTreeMap<String, Instant>>,
+    /// The other stores of the cluster; empty while each store has each shard.
+    stores: Mutex<Arc<Vec<String>>>,
+    claims: Mutex<Claims>,
     gate_metrics: GateMetrics,
     awaited: Awaited,
 }
@@ -120,6 +129,8 @@ impl Gate {
             permits: Permits::default(),
             fetches: Mutex::new(HashMap::new()),
             silent: Mutex::default(),
+            stores: Mutex::default(),
+            claims: Mutex::default(),
             gate_metrics: GateMetrics::new(),
             awaited: Awaited::default(),
         })

@@ -28,6 +28,7 @@ use crate::{
     read_index::ReadIndexRequests,
     retention::{LogSituation, Slowest},
     settings::Clock,
+    standing::Standing,
     state::{IncomingSnapshot, Replica, StateMachine},
     status::GroupStatus,
     types::{Member, TypeConfig},
@@ -77,6 +78,7 @@ pub(crate) struct Group {
     fenced: BTreeSet<u64>,
     /// Whether the node is about to stop.
     retired: AtomicBool,
+    pub(crate) standing: Standing,
 }
 
 impl Group {
@@ -134,6 +136,7 @@ impl Group {
             missing_blobs: AtomicU64::new(0),
             fenced,
             retired: AtomicBool::new(false),
+            standing: Standing::default(),
         })
     }
 

@@ -1,8 +1,11 @@
 //! All groups of a node: opens them, routes requests and queries, does periodic maintenance, shuts down.
 
 mod backup;
+mod following;
+mod lifecycle;
 mod links;
 mod references;
+mod reports;
 
 use std::{
     collections::BTreeMap,
@@ -18,31 +21,27 @@ use securanet_model::{
     request::{Topic, Totals},
 };
 use tokio::{
-    sync::{Notify, watch},
+    sync::{mpsc, watch},
     task::JoinSet,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{MissedTickBehavior, interval, timeout, timeout_at},
 };
 
+pub use self::lifecycle::NewReplica;
 use crate::{
     GroupStatus, LogHold, RaftError, Settings, Stores,
     archive::HeldViews,
     clock_alarm::ClockAlarm,
     clocks::Clocks,
-    copies,
-    fan_out::FanOut,
-    freshness,
     gate::Gate,
-    group::Group,
     heartbeat,
-    levels::KnownLevels,
     log::LogStore,
     metric::Gauges,
-    missing_blobs::fetch_missing_blobs,
     network::{Network, RateLimit},
+    relay::{self, Routes},
     router::Router,
     runtime,
     service::ReplicationService,
-    state::{Effects, Replica, flush::Flusher},
+    state::{Replica, flush::Flusher},
     watches::Watches,
 };
 
@@ -60,9 +59,11 @@ pub struct Groups(Arc<Inner>);
 struct Inner {
     settings: Settings,
     router: Arc<Router>,
+    stores: Stores,
     log: LogStore,
     watches: Arc<Watches>,
     flusher: Flusher,
+    unflushed_bytes: Arc<AtomicU64>,
     clock_alarm: ClockAlarm,
     gauges: Gauges,
     hold: Option<Arc<LogHold>>,
@@ -71,12 +72,16 @@ struct Inner {
     draining: watch::Sender<bool>,
     /// Set when all pending requests are answered.
     answered: watch::Sender<bool>,
+    beats: watch::Sender<()>,
+    /// Locked while a replica is created or deleted.
+    stopped: tokio::sync::Mutex<lifecycle::Stopped>,
     tasks: Mutex<JoinSet<()>>,
+    group_tasks: Mutex<BTreeMap<GroupId, JoinSet<()>>>,
 }
 
 impl Groups {
-    /// Opens all configured groups and starts them; new ones get the configured voters. They replay in the background:
-    /// see [`Groups::ready`].
+    /// Starts the replicas on the disk, and creates the configured ones that it never had, with the configured voters.
+    /// They replay in the background: see [`Groups::ready`].
     ///
     /// # Errors
     /// [`RaftError`]: invalid settings, the directory of another replica, groups that are not configured, damaged rows,
@@ -90,54 +95,46 @@ impl Groups {
         settings.check()?;
         stores.lost_writes().map_or(Ok(()), |lost| Err(RaftError::LostWrites(lost)))?;
         let log = LogStore::open(stores.log.clone(), settings.log_cache_bytes_max, settings.fatal.clone())?;
-        log.identify(settings.replica.get(), &settings.groups)?;
-        let watches = Arc::new(Watches::new(settings.watch_topics_max));
+        let identities = log.identify(settings.replica.get(), &settings.groups)?;
         let unflushed_bytes = Arc::new(AtomicU64::new(0));
         let rate_limit = RateLimit::new(settings.bulk_bytes_per_second);
         let clocks = Clocks::new(settings.clock.clone());
         let network = Network::new(&settings.node, settings.peers.clone(), clocks, rate_limit);
-        let levels = Arc::<KnownLevels>::default();
         let gate = Gate::new(network.clone(), stores.blobs.clone(), settings.clock.clone(), settings.fatal.clone());
-        let mut starting = Vec::new();
-        let mut replicas = Vec::new();
-        let mut wakes = Vec::new();
-        for &id in &settings.groups {
-            let fan_out = Arc::new(Notify::new());
-            let effects = Effects {
-                watches: watches.clone(),
-                fan_out: fan_out.clone(),
-                unflushed_bytes: unflushed_bytes.clone(),
-                fatal: settings.fatal.clone(),
-                levels: levels.clone(),
-            };
-            let replica = Arc::new(Replica::open(id, stores.state.clone(), effects)?);
-            starting.push(Group::start(&settings, &network, &gate, log.group(id)?, log.fenced(id)?, replica.clone()));
-            replicas.push(replica);
-            wakes.push((id, fan_out));
-        }
-        // Concurrently, so that their first votes and entries share fsyncs.
-        let started = try_join_all(starting).await?;
-        let groups = started.into_iter().map(|group| (group.id(), Arc::new(group))).collect();
-        let flusher = Flusher::new(stores.state.clone(), replicas, unflushed_bytes, settings.fatal.clone());
-        let blobs = stores.blobs.clone();
-        let clock = settings.clock.clone();
-        let router = Router { groups: RwLock::new(groups), blobs, clock, network, gate, levels };
+        let (suspect, suspects) = mpsc::unbounded_channel();
+        let router = Router {
+            groups: RwLock::default(),
+            blobs: stores.blobs.clone(),
+            clock: settings.clock.clone(),
+            network,
+            gate,
+            levels: Arc::default(),
+            routes: Routes::new(suspect),
+        };
         let inner = Inner {
-            settings,
             router: Arc::new(router),
+            stores: stores.clone(),
             log,
-            watches,
-            flusher,
+            watches: Arc::new(Watches::new(settings.watch_topics_max)),
+            flusher: Flusher::new(stores.state.clone(), unflushed_bytes.clone(), settings.fatal.clone()),
+            unflushed_bytes,
+            settings,
             clock_alarm: ClockAlarm::default(),
             gauges: Gauges::default(),
             hold,
             held_views: HeldViews::default(),
             draining: watch::Sender::new(false),
             answered: watch::Sender::new(false),
+            beats: watch::Sender::new(()),
+            stopped: tokio::sync::Mutex::default(),
             tasks: Mutex::default(),
+            group_tasks: Mutex::default(),
         };
+        inner.open_all(identities).await?;
+        // So that `ready` knows the members. The task that repeats this reports a failure.
+        drop(inner.router.read_routes(true));
         let groups = Self(Arc::new(inner));
-        groups.spawn_tasks(wakes);
+        groups.spawn_tasks(suspects);
         Ok(groups)
     }
 
@@ -146,43 +143,38 @@ impl Groups {
         &self.0.router
     }
 
-    fn spawn_tasks(&self, wakes: Vec<(GroupId, Arc<Notify>)>) {
+    /// Starts the tasks that belong to no single group.
+    fn spawn_tasks(&self, suspects: mpsc::UnboundedReceiver<GroupId>) {
         let inner = &self.0;
+        let router = || inner.router.clone();
         let mut tasks = inner.tasks.lock();
-        let beats = watch::Sender::new(());
-        for group in inner.router.all() {
-            tasks.spawn(heartbeat::follow(group.clone(), beats.subscribe()));
-            let recovering = group.clone();
-            tasks.spawn(async move { recovering.recover().await });
-            tasks.spawn(fetch_missing_blobs(group.clone(), inner.draining.subscribe()));
-            tasks.spawn(freshness::renew(group.clone(), inner.draining.subscribe()));
-            let batcher = group.batcher.clone();
-            let raft = group.raft.clone();
-            let stamping = group.clone();
-            tasks.spawn(batcher.run(raft, move || stamping.stamp()));
-        }
-        for (group, wake) in wakes.into_iter().filter(|(group, _)| *group != GroupId::DIRECTORY) {
-            let worker = FanOut::new(group, inner.router.clone(), &inner.settings, wake, inner.draining.subscribe());
-            tasks.spawn(worker.run());
-            let router = inner.router.clone();
-            let clock = inner.settings.clock.clone();
-            tasks.spawn(copies::finish(group, router, clock, inner.draining.subscribe()));
-        }
-        tasks.spawn(heartbeat::beat(Duration::from_millis(inner.settings.timing.heartbeat_millis), beats));
+        let every = Duration::from_millis(inner.settings.timing.heartbeat_millis);
+        tasks.spawn(heartbeat::beat(every, inner.beats.clone()));
         tasks.spawn(self.watch_links());
         tasks.spawn(run_maintenance(Arc::downgrade(inner), inner.draining.subscribe()));
+        tasks.spawn(following::follow(Arc::downgrade(inner), router(), inner.draining.subscribe()));
+        let cancellable: [BoxFuture<'static, ()>; 3] = [
+            Box::pin(following::read_layouts(router(), inner.watches.watch(Topic::Directory))),
+            Box::pin(relay::probe_suspects(router(), suspects)),
+            Box::pin(relay::update_levels(router())),
+        ];
+        for work in cancellable {
+            let running = until_draining(inner.draining.subscribe(), work);
+            tasks.spawn(async move { running.await.unwrap_or_default() });
+        }
     }
 
-    /// Returns when all groups have a leader and have applied what they acknowledged before this start.
+    /// Returns when all groups have a leader and have applied what they acknowledged before this start. Replicas that
+    /// are joining, leaving or not listed in the layout do not count.
     pub async fn ready(&self) {
-        join_all(self.0.router.all().iter().map(|group| group.wait_ready())).await;
+        join_all(self.0.router.all().iter().map(|group| group.wait_ready_or_aside())).await;
     }
 
     /// Whether [`Groups::ready`] would return at once. Until then no blob may be deleted: the state does not yet
     /// contain all references.
     #[must_use]
     pub fn replayed(&self) -> bool {
-        self.0.router.all().iter().all(|group| group.is_ready())
+        self.0.router.all().iter().all(|group| !group.delays_store())
     }
 
     /// The gRPC service for requests of other nodes to these groups.
@@ -193,7 +185,7 @@ impl Groups {
 
     /// Commits a request; returns its replies, one per command, and the index at which it was applied.
     ///
-    /// This node need not lead the group: the leader commits the request, even if it is elected in the meantime. Waits
+    /// This node need not have the group: the leader commits the request, even if it is elected in the meantime. Waits
     /// until the request's deadline, at most [`securanet_model::limits::COMMIT_TIMEOUT_MILLIS`]. The same request may
     /// be sent again until then: it is applied once.
     ///
@@ -332,15 +324,15 @@ impl Groups {
         self.0.watches.watch(topic)
     }
 
-    /// Totals of each group, ascending by group.
+    /// Totals of each group of this node, ascending by group.
     ///
     /// # Errors
     /// Those of [`Groups::query`].
     pub async fn totals(&self) -> Result<Vec<(GroupId, Totals)>, StoreError> {
         let mut totals = Vec::new();
-        for group in self.0.router.all() {
-            match group.query(Query::Totals, Freshness::Now).await?.0 {
-                Answer::Totals(sums) => totals.push((group.id(), sums)),
+        for group in self.ids() {
+            match self.query(group, Query::Totals, Freshness::Now).await?.0 {
+                Answer::Totals(sums) => totals.push((group, sums)),
                 Answer::WrongGroup => {}
                 other => return Err(StoreError::Internal(format!("unexpected reply from the engine: {other:?}"))),
             }
@@ -395,6 +387,8 @@ impl Groups {
     pub async fn shutdown(&self) -> Result<(), RaftError> {
         let inner = &self.0;
         inner.draining.send_replace(true);
+        // No replica is created or deleted after this.
+        drop(inner.stopped.lock().await);
         let all = inner.router.all();
         let groups = || all.iter();
         groups().for_each(|group| group.batcher.close());
@@ -404,17 +398,15 @@ impl Groups {
         let flushed = inner.flush_and_purge().await;
         // Requests that other nodes forwarded are answered by now: their streams can end.
         inner.answered.send_replace(true);
-        for stopped in join_all(groups().map(|group| timeout(STOP_TIMEOUT, group.raft.shutdown()))).await {
-            match stopped {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "group shutdown failed"),
-                Err(_) => tracing::warn!("group shutdown timed out"),
+        join_all(groups().map(|group| group.stop(STOP_TIMEOUT))).await;
+        let mut sets: Vec<JoinSet<()>> = std::mem::take(&mut *inner.group_tasks.lock()).into_values().collect();
+        sets.push(std::mem::take(&mut *inner.tasks.lock()));
+        let until = tokio::time::Instant::now() + STOP_TIMEOUT;
+        for mut tasks in sets {
+            if timeout_at(until, async { while tasks.join_next().await.is_some() {} }).await.is_err() {
+                tracing::warn!("group tasks did not end in time, aborting them");
+                tasks.shutdown().await;
             }
-        }
-        let mut tasks = std::mem::take(&mut *inner.tasks.lock());
-        if timeout(STOP_TIMEOUT, async { while tasks.join_next().await.is_some() {} }).await.is_err() {
-            tracing::warn!("group tasks did not end in time, aborting them");
-            tasks.shutdown().await;
         }
         let log = inner.clone();
         let closed = runtime::spawn_blocking(move || log.log.close()).await;
@@ -424,8 +416,12 @@ impl Groups {
 }
 
 impl Inner {
+    fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.router.all().iter().map(|group| group.replica.clone()).collect()
+    }
+
     async fn flush_and_purge(&self) -> Result<(), RaftError> {
-        self.flusher.flush().await?;
+        self.flusher.flush(&self.replicas()).await?;
         self.purge().await;
         Ok(())
     }
@@ -443,23 +439,35 @@ impl Inner {
         if let Ok(Err(error)) = runtime::spawn_blocking(move || inner.log.reclaim_space()).await {
             tracing::error!(%error, "log flush failed; check the disk");
         }
-        match self.flusher.flush_if_due(self.settings.flush, Instant::now()).await {
+        let flushed = self.flusher.flush_if_due(&self.replicas(), self.settings.flush, Instant::now()).await;
+        match flushed {
             Ok(true) => self.purge().await,
             Ok(false) => {}
             Err(error) => tracing::error!(%error, "state flush failed; check the disk"),
         }
         let clocks = self.router.network.clocks();
-        for group in self.router.all() {
+        // Held to the end, so that the gauges of a deleted replica are cleared after they are set here.
+        let groups = self.router.all();
+        for group in &groups {
             group.incoming_snapshot.drop_expired();
             group.replica.drop_expired_snapshot();
             group.latest_stamp().into_iter().for_each(|stamp| clocks.stamped(stamp));
         }
-        let statuses: Vec<GroupStatus> = self.router.all().iter().map(|group| group.status()).collect();
+        let statuses: Vec<GroupStatus> = groups.iter().map(|group| group.status()).collect();
         statuses.iter().for_each(|status| self.gauges.publish(status));
         crate::metric::awaited(Groups(self.clone()).awaited());
         crate::metric::clocks(&clocks.all());
-        let apart = self.router.all().iter().find_map(|group| group.clock_difference());
+        let apart = groups.iter().find_map(|group| group.clock_difference());
         self.clock_alarm.check(apart, &statuses, Instant::now());
+    }
+}
+
+/// Runs work until the node drains; none if it does so first.
+async fn until_draining<T>(mut draining: watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        _ = draining.wait_for(|draining| *draining) => None,
+        done = work => Some(done),
     }
 }
 

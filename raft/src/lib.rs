@@ -9,6 +9,9 @@
 //! appends of other groups. openraft commits it, and the state machine applies it with the engine and returns the
 //! replies. A node that does not lead the group forwards the request to the leader, and retries until it is committed.
 //!
+//! A store creates and deletes replicas as the layout in the directory group says. It forwards requests and queries for
+//! the groups that it lacks.
+//!
 //! An append from another node first passes the gate: it waits until the blobs that it names are durable here. A
 //! replica that installed a snapshot is missing blobs for a while.
 //!
@@ -55,6 +58,7 @@ pub mod placement;
 mod query;
 mod read_index;
 pub mod recover;
+mod relay;
 pub mod restore;
 pub mod retention;
 mod router;
@@ -62,6 +66,7 @@ pub mod runtime;
 mod service;
 mod settings;
 mod stamp;
+mod standing;
 pub mod state;
 mod status;
 mod stores;
@@ -72,7 +77,7 @@ pub use archive::{ArchivedEntry, HeldState, LogHold};
 pub use clocks::{describe_clock_offset, is_wrong_clock};
 pub use digest::{GroupDigest, TableDigest, digests};
 pub use error::{FatalHook, RaftError, abort_process};
-pub use groups::Groups;
+pub use groups::{Groups, NewReplica};
 pub use log::LostWrites;
 pub use network::{LinkStatus, NoPeers, PeerClass, Peers};
 pub use retention::{LogSituation, RetentionPolicy};

@@ -289,6 +289,21 @@ impl Gauges {
         self.publish_members(status, &label);
     }
 
+    /// Resets the gauges of a deleted replica, so that no alert stays active. The recorder cannot remove them.
+    pub(crate) fn clear(&self, group: GroupId) {
+        let indexes = [LAST_LOG_INDEX, COMMITTED_INDEX, APPLIED_INDEX, FLUSHED_INDEX];
+        let others = [TERM, LEADER, VOTERS, LOG_BYTES, WAITING_REQUESTS, CLOCK_AHEAD, STOPPED];
+        for name in indexes.into_iter().chain(others).chain([MISSING_BLOBS, MISSING_BLOBS_COUNT]) {
+            gauge!(name, "group" => group.to_string()).set(0.0);
+        }
+        let members = self.published.lock().remove(&group);
+        for member in members.into_iter().flatten() {
+            for name in [MEMBER_LAG, MEMBER_SILENT] {
+                gauge!(name, "group" => group.to_string(), "member" => member.clone()).set(0.0);
+            }
+        }
+    }
+
     fn publish_members(&self, status: &GroupStatus, label: &str) {
         let set = |name: &'static str, member: &str, value: f64| {
             gauge!(name, "group" => label.to_owned(), "member" => member.to_owned()).set(value);

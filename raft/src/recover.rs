@@ -23,6 +23,7 @@ use securanet_kv::{Direction, Durability, KeyValue, WriteBatch};
 use securanet_model::{
     AccountId, Command, Execute, GroupId, ReplicaId, RequestId, UnixMillis,
     level::Level,
+    placement::SHARDS_MAX,
     record,
     report::LogPosition,
     request::{Proposal, Recover},
@@ -30,7 +31,8 @@ use securanet_model::{
 
 use crate::{
     RaftError, Stores,
-    format::{self, FenceRow, IdentityRow, LogIdRow, MembershipRow, VoteRow},
+    format::{self, FenceRow, IdentityRow, LogIdRow, MarkerRow, MembershipRow, VoteRow},
+    log::{groups_with_rows, has_tombstone},
     runtime,
     state::row,
     types::{Entry, LogId, Member, Membership, Proposed, Vote},
@@ -88,6 +90,17 @@ pub struct Consent {
     pub accept_lost_blobs: bool,
 }
 
+/// The groups of which this node has a replica, ascending. One whose deletion has begun does not count.
+///
+/// # Errors
+/// Disk errors and damaged rows.
+pub fn groups_on_disk(stores: &Stores) -> Result<Vec<GroupId>, RaftError> {
+    // The log may have lost all rows of a group.
+    let mut groups: BTreeSet<GroupId> = groups_with_rows(&*stores.state)?.into_iter().collect();
+    groups.extend(groups_with_rows(&*stores.log)?);
+    Ok(survey(stores, groups)?.into_iter().map(|replica| replica.group).collect())
+}
+
 /// Reads the replicas of these groups.
 ///
 /// # Errors
@@ -100,8 +113,8 @@ pub fn survey(stores: &Stores, groups: impl IntoIterator<Item = GroupId>) -> Res
         .collect()
 }
 
-/// Makes this node's replicas the only voters of these groups, in one durable write. `shards`: groups 1 to this one are
-/// shards. If it fails, nothing is written. If the log has lost synced writes, this accepts the loss.
+/// Makes this node's replicas the only voters of these groups, in one durable write. `shards`: the number of the
+/// cluster's first shards. If it fails, nothing is written. If the log has lost synced writes, this accepts the loss.
 ///
 /// # Errors
 /// Those of [`survey`]; [`RaftError::Settings`] for a group without a replica on this node, and for one that is omitted
@@ -109,7 +122,7 @@ pub fn survey(stores: &Stores, groups: impl IntoIterator<Item = GroupId>) -> Res
 pub fn recover(stores: &Stores, consents: &[Consent], shards: u32, now: UnixMillis) -> Result<(), RaftError> {
     if stores.lost_writes().is_some() {
         let is_left = |group: &GroupId| consents.iter().all(|consent| consent.group != *group);
-        let left = survey(stores, (0..=shards).map(GroupId::new).filter(is_left))?;
+        let left = survey(stores, groups_on_disk(stores)?.into_iter().filter(is_left))?;
         // A group without members has no entries.
         if let Some(left) = left.iter().find(|group| !group.members.is_empty()) {
             let message = format!("the log has lost synced writes: group {} must be recovered, too", left.group);
@@ -171,6 +184,9 @@ impl OnDisk {
         let only_voter = || membership.voter_ids().next().filter(|_| membership.voter_ids().count() == 1);
         let replica = identity.map(|row| row.replica).or_else(|| only_voter().filter(|_| has_lost_writes));
         let Some(replica) = replica else { return Ok(None) };
+        if has_tombstone(log, group, replica)? {
+            return Ok(None);
+        }
         let generation = row(state, group, "generation", &format::generation_key(group))?.unwrap_or(0);
         let is_missing_blobs: Option<u32> = row(state, group, "is_missing_blobs", &format::missing_blobs_key(group))?;
         let fence: Option<FenceRow> = row(log, group, "fence", &format::fence_key(group))?;
@@ -283,6 +299,10 @@ impl OnDisk {
         let term = heard.max(self.last.map_or(0, |last| last.leader_id.term)) + 1;
         let mut vote = Vote::new(term, self.replica);
         vote.committed = true;
+        if group.get() > shards && stores.log.get(&format::identity_key(group))?.is_none() {
+            // The settings do not name this group, and its marker was lost with the log.
+            batch.put(format::marker_key(group), record::encode(&MarkerRow { placement: None, is_founder: false }));
+        }
         batch.put(format::identity_key(group), record::encode(&IdentityRow { replica: self.replica }));
         batch.put(format::vote_key(group), record::encode(&VoteRow::from(&vote)));
         batch.put(format::fence_key(group), record::encode(&FenceRow { replicas: fenced }));
@@ -296,7 +316,7 @@ impl OnDisk {
             index += 1;
         };
         append(EntryPayload::Membership(members));
-        for command in self.commands(stores, consent, shards)? {
+        for command in self.commands(stores, consent)? {
             let request = RequestId::new(runtime::fresh_id());
             let deadline = stamp.plus_millis(DEADLINE_MILLIS);
             let request = Execute { group, request, deadline, commands: vec![self.at_level(command, stamp)] };
@@ -318,13 +338,14 @@ impl OnDisk {
 
     /// The commands that the group has to apply. Accounts that exist only in later log entries are in one of the ranges
     /// too.
-    fn commands(&self, stores: &Stores, consent: &Consent, shards: u32) -> Result<Vec<Recover>, RaftError> {
+    fn commands(&self, stores: &Stores, consent: &Consent) -> Result<Vec<Recover>, RaftError> {
         if self.group == GroupId::DIRECTORY {
             let lost = consent.lost.iter().filter_map(|node| node.parse().ok()).collect();
             return Ok(vec![Recover::Directory { lost }]);
         }
         let view = stores.state.snapshot();
-        let mut commands = vec![Recover::Queues { shards }];
+        // The lost entries may have delivered to shards that this node has never heard of.
+        let mut commands = vec![Recover::Queues { shards: SHARDS_MAX }];
         let mut first = AccountId::new(0);
         loop {
             let page = securanet_engine::accounts(&*view, self.space, first, ACCOUNTS_PER_ENTRY);

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::RwLock;
 use securanet_blob::{BlobStore, Lease, intake::LEASE_MILLIS};
-use securanet_model::{Answer, BlobId, Command, Execute, Freshness, GroupId, Query, StoreError, UnixMillis};
+use securanet_model::{BlobId, Command, Execute, Freshness, GroupId, Query, StoreError, UnixMillis};
 use securanet_wire::{
     WireError, outcome_to_wire,
     proto::ExecuteReply,
@@ -21,9 +21,18 @@ use crate::{
     group::Group,
     levels::KnownLevels,
     network::Network,
+    relay::{Answered, Routes},
     runtime,
     settings::Clock,
 };
+
+/// Where missing blobs may be.
+#[derive(Clone, Copy)]
+enum Search<'a> {
+    Members,
+    /// The sender of the request, if it is a store; then the members; then the other stores.
+    AllStores(Option<&'a str>),
+}
 
 /// Routes requests and queries to groups, and checks requests.
 pub(crate) struct Router {
@@ -34,6 +43,7 @@ pub(crate) struct Router {
     pub(crate) network: Network,
     pub(crate) gate: Arc<Gate>,
     pub(crate) levels: Arc<KnownLevels>,
+    pub(crate) routes: Routes,
 }
 
 impl Router {
@@ -57,10 +67,14 @@ impl Router {
     /// Commits a request that another node has forwarded, and that has its blobs. Only if this node leads the group, so
     /// that no request is forwarded twice.
     pub(crate) async fn execute_from(&self, request: Execute, from: &str) -> Outcome {
-        let group = &self.group(request.group)?;
+        // The sender tries another store, also if it is of an older release.
+        let group = &self.group(request.group).map_err(|_| StoreError::NotLeader { leader: None })?;
         group.check_leads()?;
-        self.check_level(group, request.level()).await?;
-        self.execute_here(group, request, Some(from)).await
+        let committing = async {
+            self.check_level(group, request.level()).await?;
+            self.execute_here(group, request, Some(from)).await
+        };
+        group.serve(Box::pin(committing)).await
     }
 
     /// Commits a request, after leasing its blobs: an entry in the log means that they are here.
@@ -75,23 +89,25 @@ impl Router {
         group.execute(request).await
     }
 
+    /// The groups of the cluster, as far as this node knows.
     pub(crate) fn groups_count(&self) -> usize {
-        self.groups.read().len()
+        let listed = self.routes.layout().map_or(0, |layout| layout.shards.len() + 1);
+        listed.max(self.groups.read().len())
     }
 
     /// Protects the blobs of a request from garbage collection until an entry names them, however old they are.
     ///
     /// The lease lasts longer than the request's deadline, after which it is not proposed. From then on its entry
     /// protects the blobs, and an entry is purged only when its rows are durable: so they are protected at all times.
-    /// Missing blobs are fetched from the node that sent the request, or from another member of the group: a gateway
-    /// stores content on a node that is near.
+    /// Missing blobs are fetched from the node that sent the request, from another member of the group, or from any
+    /// other store: a gateway stores content on a node that is near.
     async fn secure_blobs(&self, group: &Group, request: &Execute, from: Option<&str>) -> Result<(), StoreError> {
         let missing = self.lease_local_blobs(request).await?;
         // A single node has no one to fetch from, and content that a gateway stored here is durable.
         if named_by(request).next().is_none() || group.is_alone() && missing.is_empty() {
             return Ok(());
         }
-        self.fetch_all(group, from, missing, urgency_of(request), |_| StoreError::NotFound).await?;
+        self.fetch_all(group, Search::AllStores(from), missing, urgency_of(request), |_| StoreError::NotFound).await?;
         // Also the blobs that were here already: they may be from an earlier attempt that failed before the sync.
         self.gate.sync().await.map_err(StoreError::Unavailable)
     }
@@ -101,31 +117,37 @@ impl Router {
     pub(crate) async fn fetch_for_leader(&self, group: &Group, request: &Execute) {
         if let Ok(missing) = self.lease_local_blobs(request).await {
             // The next attempt of the request reports what is still missing.
-            let _ = self.fetch_all(group, None, missing, urgency_of(request), |_| StoreError::NotFound).await;
+            let _ =
+                self.fetch_all(group, Search::Members, missing, urgency_of(request), |_| StoreError::NotFound).await;
         }
     }
 
     /// Fetches missing blobs that a state names, to read them.
     pub(crate) async fn read_through(&self, id: GroupId, blobs: &[BlobId]) -> Result<(), StoreError> {
-        let group = &self.group(id)?;
+        let elsewhere = || StoreError::Unavailable(format!("the content of group {id} is on other stores"));
+        let group = &self.group(id).map_err(|error| if self.routes.has_shard(id) { elsewhere() } else { error })?;
         let missing = self.gate.hold(blobs.to_vec()).await.map_err(StoreError::Unavailable)?;
         let nowhere = |blob| StoreError::Damaged(format!("no member of group {id} has blob {blob}"));
-        self.fetch_all(group, None, missing, Urgency::Commit, nowhere).await
+        self.fetch_all(group, Search::Members, missing, Urgency::Commit, nowhere).await
     }
 
-    /// Fetches blobs with a waiting request or reader: from the node that named them, or from other members of the
-    /// group.
+    /// Fetches blobs with a waiting request or reader.
     async fn fetch_all(
         &self,
         group: &Group,
-        from: Option<&str>,
+        search: Search<'_>,
         blobs: Vec<BlobId>,
         urgency: Urgency,
         nowhere: impl Fn(BlobId) -> StoreError,
     ) -> Result<(), StoreError> {
-        let holders = group.holders(from);
+        let holders = group.holders(if let Search::AllStores(from) = search { from } else { None });
         for blob in blobs {
-            let Err(why) = self.gate.fetch(&holders.sources(blob), blob, urgency).await else { continue };
+            let mut sources = holders.sources(blob);
+            if matches!(search, Search::AllStores(_)) {
+                let others = self.gate.other_stores(&sources);
+                sources.extend(others);
+            }
+            let Err(why) = self.gate.fetch(&sources, blob, urgency).await else { continue };
             tracing::warn!(group = %group.id(), %blob, %why, "blob not available on any reachable node");
             return Err(match why {
                 FetchError::NotFound => nowhere(blob),
@@ -163,13 +185,10 @@ impl Router {
         }
     }
 
-    pub(crate) async fn query(
-        &self,
-        id: GroupId,
-        query: Query,
-        freshness: Freshness,
-    ) -> Result<(Answer, u64), StoreError> {
-        self.group(id)?.query(query, freshness).await
+    /// Answers the query of another store from this one's replica, so that no query is forwarded twice.
+    pub(crate) async fn query_here(&self, id: GroupId, query: Query, freshness: Freshness) -> Answered {
+        let group = self.serving(id).ok_or(StoreError::NotLeader { leader: None })?;
+        group.serve(group.query(query, freshness)).await
     }
 }
 

@@ -7,19 +7,20 @@ mod snapshots;
 use std::{pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt, stream};
-use securanet_model::GroupId;
+use securanet_model::{GroupId, StoreError};
 use securanet_wire::{
     WireError,
     proto::ExecuteReply,
     replication::{
-        Ballot, MESSAGE_BYTES_MAX, ReplicaState, SnapshotStep, TransferOutcome, blob_request_from_wire, had_to_wire,
-        have_from_wire, packing_to_wire, proto,
+        Ballot, MESSAGE_BYTES_MAX, ReplicaState, SnapshotStep, TransferOutcome, blob_request_from_wire,
+        claim_from_wire, had_to_wire, have_from_wire, packing_to_wire, proto,
         proto::replication_server::{Replication, ReplicationServer},
-        read_index_to_wire, replica_from_wire, replies_to_wire, snapshot_frame_from_wire, state_outcome_to_wire,
-        taken_to_wire, transfer_from_wire, transfer_outcome_to_wire, vote_from_wire, vote_outcome_to_wire,
+        read_index_to_wire, relayed_answer_to_wire, relayed_query_from_wire, replica_from_wire, replies_to_wire,
+        snapshot_frame_from_wire, state_outcome_to_wire, taken_to_wire, transfer_from_wire, transfer_outcome_to_wire,
+        vote_from_wire, vote_outcome_to_wire,
     },
 };
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -40,6 +41,8 @@ const REPLIES_MAX: usize = 1024;
 const FRAME_REPLIES_MAX: usize = 256;
 /// Bytes of replies to requests that share a frame.
 const FRAME_BYTES: usize = 256 * 1024;
+/// Queries of other stores in progress; more are refused.
+const QUERIES_MAX: usize = 4096;
 /// The reason why a retired replica refuses leadership.
 const STOPPING: &str = "its node is stopping";
 
@@ -48,13 +51,14 @@ const STOPPING: &str = "its node is stopping";
 pub struct ReplicationService {
     router: Arc<Router>,
     blob_sender: BlobSender,
+    queries: Arc<Semaphore>,
     answered: watch::Receiver<bool>,
 }
 
 impl ReplicationService {
     pub(crate) fn new(router: Arc<Router>, answered: watch::Receiver<bool>) -> Self {
         let blob_sender = BlobSender::new(router.gate.clone(), router.blobs.clone());
-        Self { router, blob_sender, answered }
+        Self { router, blob_sender, queries: Arc::new(Semaphore::new(QUERIES_MAX)), answered }
     }
 
     /// The tonic server, with the protocol's size limits.
@@ -211,7 +215,8 @@ impl Replication for ReplicationService {
         };
         let group = self.group_for(begin.group, begin.target, &begin.vote).map_err(Status::failed_precondition)?;
         let (answers, waiting) = mpsc::channel(8);
-        tokio::spawn(snapshots::receive(group, begin, frames, answers));
+        let receiving = snapshots::receive(group.clone(), begin, frames, answers);
+        tokio::spawn(async move { group.unless_deleted(receiving).await });
         let answers = ReceiverStream::new(waiting).map(|taken| Ok(taken_to_wire(taken)));
         Ok(Response::new(self.while_open(answers)))
     }
@@ -224,9 +229,28 @@ impl Replication for ReplicationService {
     async fn have(&self, request: Request<proto::HaveRequest>) -> Result<Response<proto::HaveReply>, Status> {
         let ask = have_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
         let outcome = match self.group(ask.group, ask.target) {
-            Ok(group) => group.gate.have_ahead(&group.holders(Some(&ask.node)), ask.blobs).await,
+            Ok(group) => {
+                let holders = group.holders(Some(&ask.node));
+                // A long transfer must not delay the deletion of the replica.
+                drop(group);
+                self.router.gate.have_ahead(&holders, ask.blobs).await
+            }
             Err(why) => Err(why),
         };
         Ok(Response::new(had_to_wire(outcome)))
+    }
+
+    async fn query(&self, request: Request<proto::QueryRequest>) -> Result<Response<proto::QueryReply>, Status> {
+        let (group, query, freshness) = relayed_query_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
+        let answered = match self.queries.try_acquire() {
+            Ok(_permit) => self.router.query_here(group, query, freshness).await,
+            Err(_) => Err(StoreError::Busy),
+        };
+        Ok(Response::new(relayed_answer_to_wire(&answered, self.router.levels.get().of(group))))
+    }
+
+    async fn claim(&self, request: Request<proto::ClaimRequest>) -> Result<Response<proto::ClaimReply>, Status> {
+        let (node, blob) = claim_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
+        Ok(Response::new(proto::ClaimReply { fetcher: self.router.gate.claim(blob, &node) }))
     }
 }

@@ -91,7 +91,12 @@ impl Gate {
     }
 
     /// Fetches a blob from the first source that has an intact copy.
-    pub(crate) async fn fetch(self: &Arc<Self>, sources: &[Source], blob: BlobId, urgency: Urgency) -> Fetched {
+    pub(super) async fn fetch_in_order(
+        self: &Arc<Self>,
+        sources: &[Source],
+        blob: BlobId,
+        urgency: Urgency,
+    ) -> Fetched {
         // Counted here, because the append may join a fetch that began without it.
         let _awaited = (urgency == Urgency::Commit).then(|| Part::of(&self.awaited.blobs, 1));
         let mut failed = FetchError::NotFound;
@@ -125,7 +130,7 @@ impl Gate {
             return false;
         };
         let sources: Vec<Source> = ask.holders.iter().cloned().map(Source::plain).collect();
-        let is_here = self.fetch(&sources, ask.blob, ask.urgency).await.is_ok();
+        let is_here = self.fetch_in_order(&sources, ask.blob, ask.urgency).await.is_ok();
         if is_here {
             self.gate_metrics.passed_on();
         }
@@ -195,7 +200,7 @@ impl Gate {
     }
 
     /// Remembers whether a node of the same site did not respond.
-    fn note(&self, node: &str, outcome: &Fetched) {
+    pub(super) fn note(&self, node: &str, outcome: &Fetched) {
         if !self.network.is_near(node) {
             return;
         }
@@ -207,6 +212,10 @@ impl Gate {
     }
 
     async fn get(&self, source: &Source, blob: BlobId, urgency: &mut watch::Receiver<Urgency>) -> Fetched {
+        // A fetch for another shard or store may have ended while this one searched the site.
+        if self.is_placed() && self.hold(vec![blob]).await.is_ok_and(|missing| missing.is_empty()) {
+            return Ok(());
+        }
         // When the fetch becomes more urgent before any data has arrived, the request is repeated: the node that
         // fetches it for this one must know.
         let (_permit, mut incoming, size_bytes) = loop {

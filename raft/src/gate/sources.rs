@@ -97,7 +97,7 @@ impl Holders {
 }
 
 /// The node with the greatest weight for a blob fetches it.
-fn weight(node: &str, blob: BlobId) -> [u8; 32] {
+pub(super) fn weight(node: &str, blob: BlobId) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&blob.tenant.get().to_be_bytes());
     hasher.update(&blob.hash);

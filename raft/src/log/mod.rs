@@ -11,6 +11,7 @@
 
 mod checked;
 mod group;
+mod identities;
 pub(crate) mod pins;
 mod synced;
 mod tail;
@@ -30,10 +31,11 @@ use std::{
 pub(crate) use checked::CheckedLog;
 pub use checked::LostWrites;
 pub(crate) use group::GroupLog;
+pub(crate) use identities::{Identity, groups_with_rows, has_tombstone};
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 pub(crate) use pins::Pins;
-use securanet_kv::{Direction, Durability, KeyRange, KeyValue, WriteBatch};
+use securanet_kv::{Direction, KeyRange, KeyValue};
 use securanet_model::{
     GroupId,
     record::{self, RecordError},
@@ -42,7 +44,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     FatalHook, RaftError,
-    format::{self, FenceRow, IdentityRow, LogIdRow, VoteRow},
+    format::{self, FenceRow, LogIdRow, VoteRow},
     log::{tail::Tail, writer::Writer},
     types::{LogId, Vote},
 };
@@ -87,50 +89,6 @@ impl LogStore {
     #[must_use]
     pub(crate) fn pins(&self) -> &Arc<Pins> {
         &self.pins
-    }
-
-    /// The groups that have rows in the store, ascending.
-    ///
-    /// # Errors
-    /// [`RaftError::Kv`].
-    fn groups_on_disk(&self) -> Result<Vec<GroupId>, RaftError> {
-        let mut groups = Vec::new();
-        let mut range = KeyRange { start: Vec::new(), end: None };
-        loop {
-            let rows = self.kv.scan(&range, Direction::Forward, 1)?;
-            let Some((key, _)) = rows.first() else { return Ok(groups) };
-            let Some(group) = key.first_chunk::<4>().map(|bytes| u32::from_be_bytes(*bytes)) else {
-                return Err(RaftError::Settings("the log store contains foreign keys".to_owned()));
-            };
-            groups.push(GroupId::new(group));
-            let Some(next) = group.checked_add(1) else { return Ok(groups) };
-            range.start = next.to_be_bytes().to_vec();
-        }
-    }
-
-    /// Ensures that the store holds this replica of these groups, and no other group. For new groups it records this
-    /// durably, so that no vote can precede it.
-    ///
-    /// # Errors
-    /// [`RaftError::Identity`] when the disk holds another replica, [`RaftError::UnknownGroup`] when it holds another
-    /// group; disk errors and damaged rows.
-    pub(crate) fn identify(&self, replica: u64, groups: &[GroupId]) -> Result<(), RaftError> {
-        if let Some(unknown) = self.groups_on_disk()?.into_iter().find(|group| !groups.contains(group)) {
-            return Err(RaftError::UnknownGroup(unknown));
-        }
-        let mut batch = WriteBatch::new();
-        for &group in groups {
-            let key = format::identity_key(group);
-            match self.row::<IdentityRow>(group, "identity", &key)? {
-                Some(row) if row.replica == replica => {}
-                Some(row) => return Err(RaftError::Identity { group, expected: replica, found: row.replica }),
-                None => batch.put(key, record::encode(&IdentityRow { replica })),
-            }
-        }
-        if batch.is_empty() {
-            return Ok(());
-        }
-        Ok(self.kv.write(batch, Durability::Synced)?)
     }
 
     /// The removed replicas of a group.

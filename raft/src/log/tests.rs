@@ -11,7 +11,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
     type_config::{TypeConfigExt, alias::OneshotReceiverOf},
 };
-use securanet_kv::{KvError, Read, Row, memory::MemoryStore};
+use securanet_kv::{Durability, KvError, Read, Row, WriteBatch, memory::MemoryStore};
 use securanet_model::{BlobId, TenantId};
 
 use super::*;

@@ -30,6 +30,7 @@ mod quality;
 mod quorum_acks;
 mod rate_limit;
 mod reachability;
+mod relayed;
 mod reversion;
 pub(crate) mod rows;
 mod snapshot;

@@ -36,7 +36,6 @@ impl FlushPolicy {
 /// Flushes the state of all groups.
 pub(crate) struct Flusher {
     kv: Arc<dyn KeyValue>,
-    replicas: Vec<Arc<Replica>>,
     unflushed_bytes: Arc<AtomicU64>,
     fatal: FatalHook,
     /// When unflushed data was first seen. The lock also allows only one flush at a time.
@@ -44,17 +43,17 @@ pub(crate) struct Flusher {
 }
 
 impl Flusher {
-    pub(crate) fn new(
-        kv: Arc<dyn KeyValue>,
-        replicas: Vec<Arc<Replica>>,
-        unflushed_bytes: Arc<AtomicU64>,
-        fatal: FatalHook,
-    ) -> Self {
-        Self { kv, replicas, unflushed_bytes, fatal, dirty_since: Mutex::new(None) }
+    pub(crate) fn new(kv: Arc<dyn KeyValue>, unflushed_bytes: Arc<AtomicU64>, fatal: FatalHook) -> Self {
+        Self { kv, unflushed_bytes, fatal, dirty_since: Mutex::new(None) }
     }
 
     /// Flushes if it is due; returns whether it did. Called once a second.
-    pub(crate) async fn flush_if_due(&self, policy: FlushPolicy, now: Instant) -> Result<bool, RaftError> {
+    pub(crate) async fn flush_if_due(
+        &self,
+        replicas: &[Arc<Replica>],
+        policy: FlushPolicy,
+        now: Instant,
+    ) -> Result<bool, RaftError> {
         let bytes = self.unflushed_bytes.load(Ordering::Relaxed);
         if bytes == 0 {
             return Ok(false);
@@ -63,15 +62,15 @@ impl Flusher {
         if !policy.is_due(bytes, now.saturating_duration_since(since)) {
             return Ok(false);
         }
-        self.flush().await.map(|()| true)
+        self.flush(replicas).await.map(|()| true)
     }
 
     /// Makes everything applied so far durable.
-    pub(crate) async fn flush(&self) -> Result<(), RaftError> {
+    pub(crate) async fn flush(&self, replicas: &[Arc<Replica>]) -> Result<(), RaftError> {
         let mut dirty_since = self.dirty_since.lock().await;
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         // Positions are read before the flush starts: what is applied meanwhile does not count as durable.
-        let positions: Vec<_> = self.replicas.iter().map(|replica| (replica, replica.position())).collect();
+        let positions: Vec<_> = replicas.iter().map(|replica| (replica, replica.position())).collect();
         let kv = self.kv.clone();
         let started = Instant::now();
         let flushed = runtime::spawn_blocking(move || kv.flush()).await;

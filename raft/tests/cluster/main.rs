@@ -16,6 +16,7 @@ mod nodes;
 mod packing;
 mod placement;
 mod recover;
+mod replicas;
 mod replication;
 mod sites;
 mod snapshots;

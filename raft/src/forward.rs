@@ -30,11 +30,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// Commits a request, whichever node leads its group.
-    pub(crate) async fn execute(&self, request: Execute) -> Outcome {
-        let group = self.group(request.group)?;
+    /// Commits a request for a group that serves here, whichever node leads it.
+    pub(crate) async fn execute_as_member(&self, group: &Group, request: &Execute) -> Outcome {
         self.check_level(group, request.level()).await?;
-        if !majority::fails_early(&request) {
+        if !majority::fails_early(request) {
             return self.commit(group, request).await;
         }
         tokio::select! {
@@ -45,8 +44,8 @@ impl Router {
     }
 
     /// Repeats a request until it is committed, or its time is over.
-    async fn commit(&self, group: &Group, request: Execute) -> Outcome {
-        let time_limit = group.time_limit(&request)?;
+    async fn commit(&self, group: &Group, request: &Execute) -> Outcome {
+        let time_limit = group.time_limit(request)?;
         let until = Instant::now() + time_limit;
         let mut pauses = Pauses::default();
         let mut leader = Leader::of(&group.raft);
@@ -54,14 +53,14 @@ impl Router {
         // The cause that is returned when the time runs out during an attempt.
         let mut last = "no reply in time".to_owned();
         loop {
-            let why = match timeout_at(until, self.try_once(group, leader.as_ref(), &request)).await {
+            let why = match timeout_at(until, self.try_once(group, leader.as_ref(), request)).await {
                 Ok(Err(error @ (StoreError::NotLeader { .. } | StoreError::Unavailable(_)))) => error,
                 Ok(answer) => return answer,
                 Err(_) => return Err(late(group, time_limit, &last)),
             };
             last = why.to_string();
             // The clock was set while the request waited: any leader refuses it now.
-            group.time_limit(&request).map_err(|_| late(group, time_limit, &last))?;
+            group.time_limit(request).map_err(|_| late(group, time_limit, &last))?;
             if group.batcher.is_closed() {
                 return Err(StoreError::Draining);
             }
@@ -69,7 +68,7 @@ impl Router {
                 return Err(group.stopped());
             }
             // A leader that still responds could not commit it either.
-            if majority::fails_early(&request) && group.is_majority_silent() {
+            if majority::fails_early(request) && group.is_majority_silent() {
                 return Err(group.without_majority());
             }
             // Two nodes may each name the other: after following one, pause before the next attempt.
@@ -80,7 +79,7 @@ impl Router {
             {
                 let fetched = timeout_at(until, async {
                     tokio::select! {
-                        () = self.fetch_for_leader(group, &request) => {}
+                        () = self.fetch_for_leader(group, request) => {}
                         _ = Leader::wait_for_another(&group.raft, asked.replica) => {}
                     }
                 });

@@ -245,7 +245,7 @@ fn group_for(router: &Router, append: &Append) -> Result<Arc<Group>, String> {
     let group = router.group(append.group).map_err(|error| error.to_string())?;
     group.check_not_removed(append.vote.replica)?;
     group.check_target(&append.targets)?;
-    Ok(group.clone())
+    Ok(group)
 }
 
 async fn refuse(replies: &mpsc::Sender<QueuedReply>, append: &Append, why: String) {
@@ -273,7 +273,8 @@ impl Inbound {
         let (queue, waiting) = Queue::new();
         let session = first.session;
         let session_replies = SessionReplies { session, replica: group.replica_id(), replies: replies.clone() };
-        let task = tokio::spawn(run(group, from, waiting, session_replies));
+        let running = run(group.clone(), from, waiting, session_replies);
+        let task = tokio::spawn(async move { drop(group.unless_deleted(running).await) });
         Ok(Self { session, queue, _task: AbortOnDrop(task) })
     }
 }

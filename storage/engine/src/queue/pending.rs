@@ -20,6 +20,8 @@ use crate::{
 
 /// Maximum number of deliveries of an answer.
 const ROWS_MAX: u32 = 1000;
+/// After this many targets in a row without pending deliveries, a read checks whether it has found all.
+const IDLE_TARGETS_MAX: usize = 32;
 /// An answer ends with the delivery that reaches this size in bytes. It limits the memory of a worker.
 const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 
@@ -59,14 +61,40 @@ pub(super) fn depth(view: &ReadView<'_>) -> Result<QueueAnswer, EngineError> {
 
 /// The targets with pending deliveries.
 fn targets(view: &ReadView<'_>) -> Result<Vec<(GroupId, Target)>, EngineError> {
+    // A recovered queue has a row for each possible shard: most reads need only those of the first ones.
+    let (first, is_whole) = first_targets(view, IDLE_TARGETS_MAX)?;
+    if is_whole || have_all_pending(view, &first)? {
+        return Ok(first);
+    }
+    Ok(first_targets(view, usize::MAX)?.0)
+}
+
+/// The targets with pending deliveries before a run of `idle_max` others, and whether there was no such run.
+fn first_targets(view: &ReadView<'_>, idle_max: usize) -> Result<(Vec<(GroupId, Target)>, bool), EngineError> {
     let mut targets = Vec::new();
+    let mut idle = 0;
     view.visit_records(&view.key(Table::QueueTarget).range(), Direction::Forward, |mut fields, target: Target| {
+        idle += 1;
         if target.settled_below < target.next {
             targets.push((GroupId::new(fields.u32()?), target));
+            idle = 0;
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(if idle < idle_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
-    Ok(targets)
+    Ok((targets, idle < idle_max))
+}
+
+/// Whether no other target has pending deliveries; false if there are too many to count.
+fn have_all_pending(view: &ReadView<'_>, targets: &[(GroupId, Target)]) -> Result<bool, EngineError> {
+    let pending = counters(view)?.pending;
+    if pending > u64::from(ROWS_MAX) {
+        return Ok(false);
+    }
+    let mut found = 0;
+    for &(group, target) in targets {
+        found += oldest(view, group, target, ROWS_MAX as usize)?.len() as u64;
+    }
+    Ok(found == pending)
 }
 
 type Row = (GroupId, DeliveryKey, Pending);

@@ -1,8 +1,8 @@
 //! Changes a group's members and its leader. Only the leader does this.
 //!
 //! A replica is added as a learner, catches up, and is then promoted; a voter is removed at once. No change is made
-//! while a reachable member is missing blobs: the group would rely on content that it may not have. An unreachable
-//! member may be the very one that is to be removed, so it only prevents its own promotion.
+//! while a reachable voter is missing blobs: the group would rely on content that it may not have. A learner that is
+//! missing blobs only prevents its own promotion. So does an unreachable member, which may be the one to be removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError as OpenraftError},
 };
-use securanet_model::{ReplicaId, StoreError};
+use securanet_model::{Freshness, ReplicaId, StoreError};
 use tokio::time::timeout;
 
 use crate::{
@@ -103,7 +103,7 @@ impl Group {
         self.changed(self.raft.change_membership(change, true)).await
     }
 
-    /// Checks that the group keeps a voter without this one, and that the other members have all blobs.
+    /// Checks that the group keeps a voter without this one, and that the other voters have all blobs.
     async fn check_can_spare(&self, replica: ReplicaId, voters: &BTreeSet<u64>) -> Result<(), StoreError> {
         if voters.len() == 1 {
             return Err(self.refuse(format!("replica {replica} is the only voter")));
@@ -223,6 +223,23 @@ impl Group {
         Ok(join_all(self.members().into_keys().map(request_state)).await.into_iter().collect())
     }
 
+    /// The members, once a majority has confirmed this leader and their last change is committed.
+    pub(crate) async fn committed_members(&self) -> Result<BTreeSet<u64>, StoreError> {
+        let term = self.status().term;
+        self.check_leads()?;
+        self.catch_up(Freshness::Now).await?;
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if !metrics.state.is_leader() || metrics.current_term != term {
+            return Err(StoreError::NotLeader { leader: None });
+        }
+        let changed = metrics.membership_config.log_id().as_ref().map(|id| id.index);
+        if changed > metrics.last_applied.as_ref().map(|id| id.index) {
+            return Err(self.refuse("its last change is not committed yet".to_owned()));
+        }
+        Ok(metrics.membership_config.nodes().map(|(id, _)| *id).collect())
+    }
+
     pub(crate) fn members(&self) -> BTreeMap<u64, Member> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -276,13 +293,15 @@ impl Group {
         self.check(must_answer, None).await
     }
 
-    /// Returns an error when a member is missing blobs, or when `must_answer` does not respond.
+    /// Returns an error when a voter is missing blobs, or when `must_answer` is missing blobs or does not respond.
     async fn check(&self, must_answer: Option<ReplicaId>, leaving: Option<ReplicaId>) -> Result<(), StoreError> {
         if !self.raft.is_leader() {
             return Err(self.not_leading());
         }
-        let others = self.members().into_keys();
-        let others = others.filter(|id| *id != self.replica_id() && Some(*id) != leaving.map(ReplicaId::get));
+        let mut others = self.voters();
+        others.extend(must_answer.map(ReplicaId::get));
+        let others =
+            others.into_iter().filter(|id| *id != self.replica_id() && Some(*id) != leaving.map(ReplicaId::get));
         let asked = join_all(others.map(|id| async move { (id, self.request_state(id).await) })).await;
         if self.replica.is_missing_blobs() {
             return Err(self.refuse("the leader is still missing blobs".to_owned()));

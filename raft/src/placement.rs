@@ -1,11 +1,14 @@
 //! Plans where a group's replicas belong, and the next step towards it. A pure function from a view to a step.
 //!
-//! Every active store has a replica of every group. The number of voters is odd and at most five, and with three or
+//! [`Placer`] executes the steps. Where the layout lists a shard's replicas, its members follow that list, which
+//! [`Coordinator`] maintains. The rest of this text is about all other groups.
+//!
+//! Every active store has a replica of such a group. The number of voters is odd and at most five, and with three or
 //! more sites no site has a majority: 1+1+1, 2+2+1. With one or two sites there are as many voters as stores, made odd
 //! where possible; two stores both vote, so that acknowledged data is on both, without failover. Current voters stay
 //! unless they were silent for longer than the limit; beyond that, names decide, so that the same view always leads to
 //! the same plan. A store with a full disk gets no new replica and no new vote: a failed one may come back. The leader
-//! belongs in the group's home site.
+//! belongs in the group's home site. A store behind a narrow link gets no new vote while three others can vote.
 //!
 //! A leader whose clock is wrong stamps no entries, so it transfers its leadership before any other step. It gets it
 //! back when its clock has been right for as long as a voter must have been reachable.
@@ -22,7 +25,11 @@
 //! A step that is not possible now does not delay the following ones. Invariant: no step deprives a group of a majority
 //! of reachable voters.
 
+mod coordinator;
+mod directory;
 mod heard;
+mod listed;
+mod placer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,10 +38,17 @@ use std::{
 
 use securanet_model::ReplicaId;
 
-pub use self::heard::ReachableSince;
+pub use self::{
+    coordinator::{Coordinator, StoreReport},
+    directory::layout_on_disk,
+    heard::ReachableSince,
+    placer::{Placer, Surroundings},
+};
 
 /// Voters of a group.
 const VOTERS_MAX: usize = 5;
+/// The fewest voters that survive the loss of one. Limits apply only while this many stores are within them.
+const VOTERS_MIN: usize = 3;
 /// A member that was silent for this long does not count as alive. An election takes less time, and so does a pause of
 /// a busy node.
 const ALIVE_WITHIN: Duration = Duration::from_secs(5);
@@ -131,8 +145,32 @@ pub enum Step {
 /// The next step for a group; none when its members are as planned, or nothing can be done now.
 #[must_use]
 pub fn plan(view: &View) -> Option<Step> {
+    plan_within(view, &Limits::new(view, BTreeSet::new()))
+}
+
+/// Restrictions on the stores that vote and lead.
+struct Limits {
+    /// The stores behind narrow links.
+    narrow: BTreeSet<String>,
+    /// The sites of the voters; empty for all.
+    sites: Vec<String>,
+    voters_max: usize,
+}
+
+impl Limits {
+    /// `narrow` are the stores that the leader reaches over narrow links.
+    fn new(view: &View, mut narrow: BTreeSet<String>) -> Self {
+        // Then it is the leader that is behind such a link.
+        if view.members.iter().all(|member| member.replica == view.leader || narrow.contains(&member.node)) {
+            narrow.clear();
+        }
+        Self { narrow, sites: Vec::new(), voters_max: VOTERS_MAX }
+    }
+}
+
+fn plan_within(view: &View, limits: &Limits) -> Option<Step> {
     // Without a directory, all members would be removed.
-    let plan = Plan::new(view).filter(|plan| !plan.wanted.is_empty())?;
+    let plan = Plan::new(view, limits).filter(|plan| !plan.wanted.is_empty())?;
     let urgent = plan.leader.wrong_clock.then(|| plan.transfer_leader()).flatten();
     urgent
         .or_else(|| plan.remove_stale())
@@ -161,6 +199,8 @@ struct Plan<'v> {
     members: BTreeMap<ReplicaId, (&'v Member, Role)>,
     /// The replicas that are to vote; some of them may not be members yet.
     wanted: BTreeSet<ReplicaId>,
+    /// The stores behind narrow links.
+    narrow: &'v BTreeSet<String>,
 }
 
 impl Member {
@@ -175,9 +215,9 @@ impl Member {
 }
 
 impl<'v> Plan<'v> {
-    fn new(view: &'v View) -> Option<Self> {
+    fn new(view: &'v View, limits: &'v Limits) -> Option<Self> {
         let leader = view.members.iter().find(|member| member.replica == view.leader)?;
-        let wanted = wanted(view);
+        let wanted = wanted(view, limits);
         let role = |member: &Member| {
             let own = |store: &&Store| store.replica == member.replica && store.node == member.node;
             match view.stores.iter().find(own).map(|store| store.state) {
@@ -188,7 +228,7 @@ impl<'v> Plan<'v> {
             }
         };
         let members = view.members.iter().map(|member| (member.replica, (member, role(member)))).collect();
-        Some(Self { view, leader, members, wanted })
+        Some(Self { view, leader, members, wanted, narrow: &limits.narrow })
     }
 
     fn members(&self, role: Role) -> impl Iterator<Item = &'v Member> {
@@ -200,10 +240,10 @@ impl<'v> Plan<'v> {
         self.members.values().map(|(member, _)| *member).filter(|member| member.voter)
     }
 
-    /// Whether no other member is known to be missing blobs. Otherwise the group is not changed, as it may rely on
+    /// Whether no other voter is known to be missing blobs. Otherwise the group is not changed, as it may rely on
     /// content that is not there.
     fn is_complete_without(&self, leaving: Option<ReplicaId>) -> bool {
-        let others = self.view.members.iter().filter(|member| Some(member.replica) != leaving);
+        let others = self.voters().filter(|member| Some(member.replica) != leaving);
         others.into_iter().all(|member| member.is_missing_blobs != Some(true))
     }
 
@@ -226,8 +266,7 @@ impl<'v> Plan<'v> {
         without_vote.or_else(|| self.spared(self.members(Role::Stale))).map(Step::Remove)
     }
 
-    /// 2. Promotes a learner. Before any replica is added: a new one is missing blobs for a while, and delays all other
-    ///    changes.
+    /// 2. Promotes a learner. Before any replica is added, whose snapshot would compete with it.
     fn promote(&self) -> Option<Step> {
         let learners = self.members(Role::Wanted).filter(|member| !member.voter && member.is_fit());
         let learner = learners.min_by_key(|member| &member.node).filter(|_| self.is_complete_without(None))?;
@@ -267,16 +306,16 @@ impl<'v> Plan<'v> {
         let able =
             || self.members(Role::Wanted).filter(|member| member.voter && member.is_fit() && !member.wrong_clock);
         let at_home = |member: &&Member| self.view.home.is_some() && self.site(member) == self.view.home.as_deref();
-        let steady = || able().filter(at_home).filter(|member| member.steady >= STEADY);
+        let is_narrow = |member: &&Member| self.narrow.contains(&member.node);
+        let steady = || able().filter(at_home).filter(|member| member.steady >= STEADY && !is_narrow(member));
         let first = |member: &&Member| member.node.clone();
+        let best = || able().min_by_key(|member| (is_narrow(member), !at_home(member), first(member)));
         let to = match role {
             // A leader in the home site stays.
-            Role::Wanted if self.leader.wrong_clock => able().min_by_key(|member| (!at_home(member), first(member))),
+            Role::Wanted if self.leader.wrong_clock => best(),
             Role::Wanted if at_home(&self.leader) => None,
             Role::Wanted => steady().min_by_key(first),
-            Role::Active | Role::Leaving | Role::Stale => {
-                steady().min_by_key(first).or_else(|| able().min_by_key(|member| (!at_home(member), first(member))))
-            }
+            Role::Active | Role::Leaving | Role::Stale => steady().min_by_key(first).or_else(best),
         };
         to.filter(|to| to.replica != self.leader.replica).map(|to| Step::TransferLeader(to.replica))
     }
@@ -287,13 +326,26 @@ impl<'v> Plan<'v> {
 }
 
 /// The replicas that are to vote.
-fn wanted(view: &View) -> BTreeSet<ReplicaId> {
+fn wanted(view: &View, limits: &Limits) -> BTreeSet<ReplicaId> {
     let mut stores: Vec<&Store> = view.stores.iter().filter(|store| store.state == StoreState::Active).collect();
     let votes = |store: &Store| view.members.iter().any(|member| member.replica == store.replica && member.voter);
     stores.retain(|store| store.has_room || votes(store));
+    let at_site = |store: &&Store| limits.sites.contains(&store.site);
+    if stores.iter().copied().filter(at_site).count() >= VOTERS_MIN {
+        stores.retain(at_site);
+    }
+    let is_fast = |store: &&Store| !limits.narrow.contains(&store.node);
+    if stores.iter().copied().filter(is_fast).filter(|store| preference(view, store) <= SILENT).count() >= VOTERS_MIN {
+        stores.retain(|store| is_fast(store) || votes(store));
+    }
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
     stores.iter().for_each(|store| *sites.entry(&store.site).or_default() += 1);
     let (count, per_site) = voters(&sites.values().copied().collect::<Vec<_>>());
+    let (count, per_site) = match limits.voters_max {
+        most if count <= most => (count, per_site),
+        most if sites.len() < 3 => (most, most),
+        most => (most, most / 2),
+    };
     stores.sort_by_key(|store| (preference(view, store), &store.node));
     // At least one voter in the home site must be able to lead.
     let at_home = |store: &&Store| Some(&store.site) == view.home.as_ref() && preference(view, store) < SILENT;

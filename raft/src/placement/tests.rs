@@ -158,7 +158,39 @@ fn learner_is_promoted_when_it_has_caught_up_and_has_all_blobs() {
     assert_eq!(plan(&view), None);
     view.silence(3, 0);
     view.member_mut(2).is_missing_blobs = Some(true);
-    assert_eq!(plan(&view), None, "nothing changes while a member is missing blobs");
+    assert_eq!(plan(&view), Some(Step::Promote(ReplicaId::new(3))), "a learner blocks only its own promotion");
+    view.member_mut(2).voter = true;
+    assert_eq!(plan(&view), None, "nothing changes while a voter is missing blobs");
+}
+
+/// The voters of a group that grows from its first store, within limits.
+fn grown(all: &str, change: impl Fn(&mut Limits)) -> String {
+    let mut view = view(all);
+    view.members.truncate(1);
+    let mut limits = Limits::new(&view, BTreeSet::new());
+    change(&mut limits);
+    while let Some(step) = plan_within(&view, &limits) {
+        view.apply(&step);
+    }
+    assert_eq!(view.members.len(), view.stores.len());
+    view.voters().join(" ")
+}
+
+#[test]
+fn store_behind_a_narrow_link_votes_only_without_three_others() {
+    let narrow = |limits: &mut Limits| limits.narrow = BTreeSet::from(["B".to_owned()]);
+    assert_eq!(grown("A:w B:x", narrow), "A B");
+    assert_eq!(grown("A:w B:x C:y", narrow), "A B C");
+    assert_eq!(grown("A:w B:x C:y D:z", narrow), "A C D");
+}
+
+#[test]
+fn voters_follow_the_named_sites() {
+    let named = |limits: &mut Limits| {
+        limits.sites = ["x", "y", "z"].map(str::to_owned).to_vec();
+        limits.voters_max = 3;
+    };
+    assert_eq!(grown("A:w B:x C:x D:y E:y F:z", named), "B D F");
 }
 
 #[test]

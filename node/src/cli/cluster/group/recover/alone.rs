@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Context, bail};
 use securanet_gateway::model::GroupId;
-use securanet_raft::recover::{Consent, survey};
+use securanet_raft::recover::{Consent, groups_on_disk, survey};
 
 use super::{Recover, check_consent, open_stopped, print_losses, write};
 use crate::{
@@ -34,7 +34,7 @@ pub(super) async fn recover(config_file: &Path, config: &Config, arguments: &Rec
              from a backup, add --restored"
         );
     }
-    let mut holdings = survey(&stores, (0..=made.shards).map(GroupId::new))?;
+    let mut holdings = survey(&stores, groups_on_disk(&stores)?)?;
     // A group without members has never had an entry, or has lost all of them: it starts anew.
     holdings.retain(|holding| !holding.members.is_empty());
     if holdings.first().is_none_or(|first| first.group != GroupId::DIRECTORY) {

@@ -8,6 +8,7 @@
 //! data. A node that runs alone has no other store ([`alone`]).
 
 mod alone;
+mod elsewhere;
 #[cfg(test)]
 mod tests;
 
@@ -24,11 +25,15 @@ use clap::Args;
 use securanet_gateway::{
     clock,
     link::Link,
-    model::{GroupId, report::LogPosition},
+    model::{
+        GroupId,
+        report::{GroupReport, LogPosition},
+    },
 };
 use securanet_raft::{
     LostWrites, Stores,
-    recover::{Consent, ReplicaSummary, survey},
+    placement::layout_on_disk,
+    recover::{Consent, ReplicaSummary, groups_on_disk, survey},
 };
 use serde_json::{Value, json};
 
@@ -90,7 +95,8 @@ fn assess(holding: &ReplicaSummary, own: &str, reports: &Reports) -> Assessment 
     }
     let voters = holding.voters();
     // A replica that may have forgotten votes does not count.
-    let can_vote = |node: &&&str| answers(node) && !(holding.has_lost_writes && **node == own);
+    let has_replica = |node: &str| replicas().any(|(other, _)| other == node);
+    let can_vote = |node: &&&str| if **node == own { !holding.has_lost_writes } else { has_replica(node) };
     if voters.iter().filter(can_vote).count() * 2 > voters.len() {
         return Assessment::Majority;
     }
@@ -99,7 +105,11 @@ fn assess(holding: &ReplicaSummary, own: &str, reports: &Reports) -> Assessment 
     let rank = |last: Option<LogPosition>, lacks_blobs: bool, replica| (last, !lacks_blobs, std::cmp::Reverse(replica));
     let here = rank(holding.last, holding.is_missing_blobs, holding.replica);
     let member = |node: &str| holding.members.iter().any(|(_, member, _)| member == node);
-    let others = replicas().filter(|(node, _)| member(node));
+    // A replica that was added after this one's last entry is a member by its own log.
+    let is_newer = |group: &GroupReport| {
+        group.last > holding.last && group.members.iter().any(|member| member.replica == group.replica)
+    };
+    let others = replicas().filter(|(node, group)| member(node) || is_newer(group));
     let others: Vec<_> =
         others.map(|(node, group)| (rank(group.last, group.is_missing_blobs, group.replica), node)).collect();
     let precedes = |other| holding.has_lost_writes || other > here;
@@ -127,7 +137,7 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     let stores = open_stopped(data, &config)?;
     let folder = cluster.folder(&config)?;
     let node_list = Arc::new(NodeList::load(&folder, cluster.reach.clone())?);
-    let mut holdings = survey(&stores, (0..=made.shards).map(GroupId::new))?;
+    let mut holdings = survey(&stores, groups_on_disk(&stores)?)?;
     for holding in &mut holdings {
         holding.has_lost_writes |= arguments.restored;
     }
@@ -149,8 +159,7 @@ pub(crate) async fn recover(config_file: &Path, arguments: &Recover) -> anyhow::
     let assessments: Vec<Assessment> = holdings.iter().map(|holding| assess(holding, own, &reports)).collect();
     println!("node {own} at site {} of cluster {}", cluster.site, link.identity().cluster);
     print_nodes(own, &reports);
-    let rows: Vec<Value> = holdings.iter().zip(&assessments).map(|(holding, found)| row(holding, found)).collect();
-    print_table(&COLUMNS, &rows);
+    print_groups(&stores, &holdings, &assessments, &reports)?;
     let lost_writes = stores.lost_writes();
     if lost_writes.is_some() || arguments.restored {
         check_damaged(&assessments, arguments, own)?;
@@ -236,6 +245,22 @@ const COLUMNS: [(&str, &str); 7] = [
     ("missing blobs", "lacks_blobs"),
     ("recovery", "what"),
 ];
+
+/// Prints this store's groups, and where to recover those that it lacks.
+fn print_groups(
+    stores: &Stores,
+    holdings: &[ReplicaSummary],
+    assessments: &[Assessment],
+    reports: &Reports,
+) -> anyhow::Result<()> {
+    let rows: Vec<Value> = holdings.iter().zip(assessments).map(|(holding, found)| row(holding, found)).collect();
+    print_table(&COLUMNS, &rows);
+    let held: Vec<GroupId> = holdings.iter().map(|holding| holding.group).collect();
+    for line in elsewhere::advice(layout_on_disk(stores)?.as_ref(), &held, reports) {
+        println!("!! {line}");
+    }
+    Ok(())
+}
 
 fn row(holding: &ReplicaSummary, assessment: &Assessment) -> Value {
     let what = match assessment {

@@ -118,6 +118,26 @@ fn surviving_replica_with_longest_log_takes_precedence() {
 }
 
 #[test]
+fn replica_that_moved_to_another_store_takes_precedence() {
+    let mut moved = report(9, at(4, 200), false).unwrap();
+    moved.groups[0].members = vec![member(9)];
+    // Node b responds, but has deleted its replica.
+    let others = reports(&[("b", Some(NodeReport::default())), ("c", None), ("d", Some(moved))]);
+    assert_eq!(assess(&holding(&["a", "b", "c"], at(4, 90)), "a", &others), Assessment::Elsewhere("d".to_owned()));
+}
+
+#[test]
+fn shard_of_other_stores_is_named_with_the_store_to_recover_it_on() {
+    let layout = securanet_gateway::model::placement::Layout::initial(3);
+    let held = [GroupId::new(1), GroupId::new(2)];
+    let advice =
+        |nodes: &[(&str, Option<NodeReport>)]| elsewhere::advice(Some(&layout), &held, &reports(nodes)).concat();
+    assert_eq!(advice(&[("b", report(2, at(4, 9), true))]), "");
+    assert!(advice(&[("b", report(2, at(4, 9), false)), ("c", report(3, at(4, 8), false))]).ends_with("on node b"));
+    assert!(advice(&[("b", None)]).starts_with("group 3 is on no store that responds"));
+}
+
+#[test]
 fn removed_replica_recovers_nothing() {
     let others = ReplicaSummary { replica: ReplicaId::new(9), ..holding(&["b", "c"], at(4, 90)) };
     assert_eq!(assess(&others, "a", &reports(&[("b", None), ("c", None)])), Assessment::NoMember);

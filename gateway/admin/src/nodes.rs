@@ -8,7 +8,9 @@ use securanet_gateway::{
     model::{
         GroupId, NodeName, ReplicaId, StoreError,
         directory::DirectoryCommand,
+        level::Level,
         nodes::{JoinToken, Node, NodeState},
+        placement::{Layout, ReplicaState},
         queries,
     },
 };
@@ -132,6 +134,15 @@ pub(crate) async fn update(
     input::Json(new): input::Json<NodeChange>,
 ) -> Result<StatusCode, ApiError> {
     let name: NodeName = name.parse().map_err(ApiError::unprocessable)?;
+    if new.state != Life::Active
+        && !new.force
+        && let Some(layout) = layout(&api).await?
+    {
+        check_site_remains(&layout, &nodes(&api).await?, &name)?;
+        if new.state == Life::Removed {
+            check_no_replicas(&layout, &name)?;
+        }
+    }
     if new.state == Life::Removed && !new.force {
         let there = nodes(&api).await?.into_iter().find(|node| node.facts.name == name);
         if let Some(replica) = there.and_then(|node| node.replica) {
@@ -140,6 +151,44 @@ pub(crate) async fn update(
     }
     change(&api, DirectoryCommand::SetNodeState { name, state: new.state.into() }).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The layout; none while stores of older releases may not know it.
+async fn layout(api: &Api) -> Result<Option<Layout>, ApiError> {
+    if api.client.store().level(GroupId::DIRECTORY) < Level::PLACEMENTS {
+        return Ok(None);
+    }
+    Ok(api.client.read(queries::layout(None)).await?)
+}
+
+/// Refuses to drain or remove the last active store of a site that a placement names.
+fn check_site_remains(layout: &Layout, nodes: &[Node], name: &NodeName) -> Result<(), ApiError> {
+    let stores = || nodes.iter().filter(|node| node.facts.store && node.state == NodeState::Active);
+    let Some(site) = stores().find(|node| node.facts.name == *name).map(|node| &node.facts.site) else { return Ok(()) };
+    let is_last = stores().filter(|node| node.facts.site == *site).count() == 1;
+    let mut named = layout.placements.values().filter(|one| one.sites.contains(site) || one.copies.contains(site));
+    let Some(placement) = named.next().filter(|_| is_last).map(|placement| &placement.name) else { return Ok(()) };
+    let wrong = format!("node {name} is the last store of site {site}, which placement {placement} needs");
+    Err(ApiError::new(StatusCode::CONFLICT, wrong).remedy(format!(
+        "add a store at {site}, or take the site out with `securanet placement set {placement}`; if the node is lost, remove \
+         it with --force"
+    )))
+}
+
+/// Refuses the removal of a store that a shard still needs.
+fn check_no_replicas(layout: &Layout, name: &NodeName) -> Result<(), ApiError> {
+    let held = layout.shards.iter().filter(|shard| {
+        shard.replicas.iter().flatten().any(|replica| replica.node == *name && replica.state != ReplicaState::Removed)
+    });
+    let shards = held.map(|shard| shard.group.to_string()).collect::<Vec<_>>().join(", ");
+    if shards.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::new(StatusCode::CONFLICT, format!("node {name} still has replicas of shards {shards}")).remedy(
+        format!(
+            "run `securanet node drain {name}` first and wait until it has none; if it is lost, remove it with --force"
+        ),
+    ))
 }
 
 /// Refuses the removal of a store that is still a voter in a group.
@@ -169,6 +218,12 @@ pub(crate) async fn lead(
     let there = nodes(&api).await?.into_iter().find(|node| node.facts.name == name);
     let replica = there.and_then(|node| node.replica);
     let replica = replica.ok_or_else(|| ApiError::not_found(format!("store {name} in the cluster")))?;
+    let layout = layout(&api).await?;
+    let replica = match layout.as_ref().and_then(|layout| layout.shard(GroupId::new(group))?.replicas.as_ref()) {
+        Some(replicas) => replicas.iter().find(|replica| replica.node == name).map(|replica| replica.id),
+        None => Some(replica),
+    };
+    let replica = replica.ok_or_else(|| ApiError::not_found(format!("replica of group {group} on store {name}")))?;
     match api.node.hand_over(GroupId::new(group), replica).await {
         Ok(()) => Ok(StatusCode::NO_CONTENT),
         Err(StoreError::NoGroup(_)) => Err(ApiError::not_found(format!("group {group}"))),

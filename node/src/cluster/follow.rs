@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
-        StoreError,
+        GroupId, StoreError,
+        level::Level,
         nodes::{Node, NodeState},
         queries,
         request::Topic,
@@ -53,7 +54,20 @@ impl Follower {
                 }
                 Err(error) => tracing::debug!(%error, "node list not read from the directory group"),
             }
+            self.update_layout(&client).await;
             drop(timeout(REFRESH_INTERVAL, changes.changed()).await);
+        }
+    }
+
+    async fn update_layout(&self, client: &StoreClient) {
+        // Stores of older releases do not know the query.
+        if self.store.level(GroupId::DIRECTORY) < Level::PLACEMENTS {
+            return;
+        }
+        match client.read_nearby(queries::layout(self.homes.layout_version())).await {
+            Ok(Some(layout)) => self.homes.set_layout(Some(Arc::new(layout))),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "layout not read from the directory group"),
         }
     }
 

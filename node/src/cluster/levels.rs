@@ -1,6 +1,7 @@
 //! Raises the levels of groups ([`securanet_gateway::model::level`]) after an upgrade, once all nodes support the next one.
 //!
-//! Each store polls the others until all groups have the newest level that it supports; then polling ends. A level is raised in
+//! Each store polls the others until all groups have the newest level that it supports; then polling ends until a shard is
+//! added. A level is raised in
 //! two steps. When all nodes support it, each store first prevents releases without support from opening its data directory.
 //! When all stores have done that, each raises the groups that it leads. So no release ever finds a log entry that it cannot
 //! read, even if a node crashes or is downgraded in between.
@@ -21,7 +22,7 @@ use securanet_gateway::{
     store::Store,
 };
 
-use super::reports::Reports;
+use super::{listed, reports::Reports};
 use crate::status::survey::Survey;
 
 /// Pause between polls. It doubles while nothing changes, because a report has some kilobytes.
@@ -118,25 +119,34 @@ pub(crate) async fn await_known(store: &dyn Store) {
     }
 }
 
-/// Raises the groups that this store leads, until all groups have the newest level or the node drains.
+/// Raises the groups that this store leads and learns the levels of all others, until the node drains.
 pub(crate) async fn raise_until(survey: Survey, shutdown: Shutdown) {
+    let follow = async {
+        let mut layout = survey.groups.layout();
+        // New groups begin at the first level too, which is no upgrade for the operator.
+        let is_old = survey.groups.ids().any(|group| survey.groups.levels().of(group) < Level::NEWEST);
+        raise(&survey, is_old && !survey.reporter.directory.is_new).await;
+        while layout.changed().await.is_ok() {
+            raise(&survey, false).await;
+        }
+    };
     tokio::select! {
         () = shutdown.draining() => {}
-        () = raise(&survey) => {}
+        () = follow => {}
     }
 }
 
-async fn raise(survey: &Survey) {
+async fn raise(survey: &Survey, mut is_upgrade: bool) {
     let is_complete = || {
         let levels = survey.groups.levels();
-        let mut groups = survey.groups.ids();
+        let layout = listed::layout(&survey.groups);
+        let shards = layout.iter().flat_map(|layout| layout.shards_in_use()).map(|shard| shard.group);
+        let mut groups = survey.groups.ids().chain(shards);
         survey.reporter.directory.level() >= Level::NEWEST && groups.all(|group| levels.of(group) >= Level::NEWEST)
     };
     if is_complete() {
         return;
     }
-    // New groups begin at the first level too, which is no upgrade for the operator.
-    let mut is_upgrade = !survey.reporter.directory.is_new;
     let mut pause = PAUSE_MIN;
     while !is_complete() {
         match step(survey, &mut is_upgrade).await {

@@ -53,7 +53,6 @@ use super::{
     membership::Member,
     node_list::{LinkPeers, NodeList},
     old_copy::OldCopyCheck,
-    placer,
     reports::{self, Reports},
     service::{Opened, Registrar},
 };
@@ -278,7 +277,7 @@ impl ClusterMember {
                 () = shutdown.draining() => {}
                 () = member.follow_directory(&groups) => {}
                 _ = member.old_copy.keep_comparing(&*member.peers, || member.others()) => {}
-                () = placer::place(groups.clone(), member.node_list.clone(), member.peers.clone()) => {}
+                () = member.homes.follow_layout(groups.layout()) => {}
                 _ = member.until_refused() => {
                     member.expelled.send_replace(true);
                 }

@@ -171,7 +171,8 @@ impl DataDirectory {
                 made
             }
         };
-        if made.shards != config.store.shards {
+        // A store that joined without shards gets its replicas from the layout.
+        if made.shards != 0 && made.shards != config.store.shards {
             tracing::warn!(
                 configured = config.store.shards,
                 fixed = made.shards,

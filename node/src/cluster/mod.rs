@@ -7,15 +7,17 @@
 pub(crate) mod call;
 pub(crate) mod follow;
 pub(crate) mod homes;
+pub(crate) mod inventory;
 pub(crate) mod joining;
 pub(crate) mod leaving;
 pub(crate) mod levels;
 pub(crate) mod lifecycle;
+pub(crate) mod listed;
 pub(crate) mod member;
 pub(crate) mod membership;
 pub(crate) mod node_list;
 mod old_copy;
-mod placer;
+pub(crate) mod placer;
 pub(crate) mod reports;
 pub(crate) mod restoring;
 pub(crate) mod service;

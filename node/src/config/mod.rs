@@ -136,6 +136,8 @@ pub(crate) struct Store {
     pub(crate) disk_reserve_bytes: u64,
     /// Total size of the block caches of the store's three databases, in bytes; 16 MiB to 1 TiB.
     pub(crate) cache_bytes: usize,
+    /// Bytes that this store offers for replicas, at least 1 MiB; the stores of a site are filled in proportion to it. Default: the size of its disk.
+    pub(crate) capacity_bytes: Option<u64>,
 }
 
 impl Default for Store {
@@ -146,6 +148,7 @@ impl Default for Store {
             transit_memory_bytes_max: 256 << 20,
             disk_reserve_bytes: 1 << 30,
             cache_bytes: CACHE_BYTES,
+            capacity_bytes: None,
         }
     }
 }

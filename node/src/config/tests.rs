@@ -24,6 +24,7 @@ fn error_names_key_and_remedy() {
         ("data_directory = \"d\"\nhostnam = \"x\"", "unknown field `hostnam`"),
         ("data_directory = \"d\"\n[store]\nshards = 65", "store.shards: 65 is out of range; give 1 to 64"),
         ("data_directory = \"d\"\n[store]\nmessage_size_bytes_max = 1", "store.message_size_bytes_max"),
+        ("data_directory = \"d\"\n[store]\ncapacity_bytes = 500", "store.capacity_bytes: 500 is too small"),
         ("data_directory = \"d\"\n[store]\ncache_bytes = 128", "store.cache_bytes: 128 is out of range; give 16777216"),
         ("data_directory = \"d\"\n[store]\ntransit_memory_bytes_max = 1", "give at least 69206016"),
         (

@@ -44,6 +44,10 @@ impl Config {
                 &format!("give at least {transit_min}"),
             );
         }
+        if let Some(bytes) = store.capacity_bytes.filter(|bytes| *bytes < 1 << 20) {
+            let remedy = "give at least 1048576 (1 MiB), or omit it to use the size of the disk";
+            return wrong("store.capacity_bytes", format!("{bytes} is too small"), remedy);
+        }
         if !(CACHE_BYTES_MIN..=CACHE_BYTES_MAX).contains(&store.cache_bytes) {
             return wrong(
                 "store.cache_bytes",

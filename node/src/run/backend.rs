@@ -167,7 +167,7 @@ impl Backend {
         tasks.spawn(async move {
             tokio::select! {
                 () = draining => {}
-                () = purger::maintain(&client, shards, |group| groups.is_leader(group)) => {}
+                () = purger::maintain(&client, shards, || groups.ids().filter(|group| groups.is_leader(*group)).collect()) => {}
             }
         });
     }

@@ -11,7 +11,7 @@ use securanet_raft::GroupStatus;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{readiness::is_reached, survey::Survey};
-use crate::cluster::reports::Reports;
+use crate::cluster::{listed::serving, reports::Reports};
 
 /// Time before the first reports, for stores that start together and their elections.
 const START_PATIENCE: Duration = Duration::from_secs(10);
@@ -44,9 +44,9 @@ impl LostGroups {
 
     async fn update_until_reached(&self, survey: &Survey) {
         sleep(START_PATIENCE).await;
-        while !survey.groups.status().iter().all(is_reached) {
+        while !serving(&survey.groups).iter().all(is_reached) {
             let reports = survey.others().await;
-            let lost = survey.groups.status().into_iter().filter(|status| is_lost(status, &reports));
+            let lost = serving(&survey.groups).into_iter().filter(|status| is_lost(status, &reports));
             *self.0.lock() = lost.map(|status| status.group).collect();
             sleep(INTERVAL).await;
         }

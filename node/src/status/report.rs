@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::{
     backup::local::LocalBackup,
-    cluster::{member::query_local, membership::OpenedDirectory},
+    cluster::{inventory::LocalInventory, member::query_local, membership::OpenedDirectory},
     store::{disk::DiskWatch, store_service::Admission},
 };
 
@@ -44,6 +44,8 @@ pub(crate) struct Reporter {
     pub(crate) admission: Arc<Admission>,
     /// This store's backup, which has a report of its own.
     pub(crate) backup: Arc<LocalBackup>,
+    /// Its capacity and replicas, which have a report of their own too.
+    pub(crate) inventory: Arc<LocalInventory>,
 }
 
 /// Registers the descriptions of the metrics.
@@ -69,8 +71,9 @@ impl Reporter {
         disk: Arc<DiskWatch>,
         directory: OpenedDirectory,
         backup: Arc<LocalBackup>,
+        inventory: Arc<LocalInventory>,
     ) -> Arc<Self> {
-        Arc::new(Self { groups, disk, directory, admission: Arc::default(), backup })
+        Arc::new(Self { groups, disk, directory, admission: Arc::default(), backup, inventory })
     }
 
     /// The current state, without requests to other nodes or a majority.

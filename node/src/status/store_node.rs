@@ -93,7 +93,7 @@ impl Node for StoreNode {
             return Err("draining".to_owned());
         }
         self.client.store().accepting().map_err(|error| error.to_string())?;
-        self.readiness.check(&self.groups.status())
+        self.readiness.check(&crate::cluster::listed::serving(&self.groups))
     }
 
     fn scrub(&self) -> BoxFuture<'_, Result<ScrubReport, String>> {

@@ -92,11 +92,15 @@ impl References for GroupReferences {
 
     fn named(&self, group: GroupId, after: Option<BlobId>, rows_max: usize) -> Result<Vec<BlobId>, BlobError> {
         let rows_max = u32::try_from(rows_max).unwrap_or(u32::MAX);
+        // The blobs of a replica that was deleted meanwhile need not be here.
+        if !self.groups.has(group) {
+            return Ok(Vec::new());
+        }
         self.query(group, queries::blobs(after, rows_max))
     }
 
     fn is_named(&self, group: GroupId, blob: BlobId) -> Result<bool, BlobError> {
-        Ok(self.query(group, queries::blobs_reachable(vec![blob]))?.first() == Some(&true))
+        Ok(self.groups.has(group) && self.query(group, queries::blobs_reachable(vec![blob]))?.first() == Some(&true))
     }
 }
 

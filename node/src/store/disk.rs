@@ -19,12 +19,18 @@ pub(crate) struct DiskWatch {
     folder: PathBuf,
     reserve_bytes: u64,
     free_bytes: AtomicU64,
+    size_bytes: AtomicU64,
 }
 
 impl DiskWatch {
     /// Starts with a first measurement.
     pub(crate) fn new(folder: &Path, reserve_bytes: u64) -> std::io::Result<Arc<Self>> {
-        let watch = Self { folder: folder.to_owned(), reserve_bytes, free_bytes: AtomicU64::new(0) };
+        let watch = Self {
+            folder: folder.to_owned(),
+            reserve_bytes,
+            free_bytes: AtomicU64::new(0),
+            size_bytes: AtomicU64::new(0),
+        };
         watch.read()?;
         Ok(Arc::new(watch))
     }
@@ -32,7 +38,13 @@ impl DiskWatch {
     fn read(&self) -> std::io::Result<()> {
         let stat = rustix::fs::statvfs(&self.folder)?;
         self.free_bytes.store(stat.f_bavail.saturating_mul(stat.f_frsize), Ordering::Relaxed);
+        self.size_bytes.store(stat.f_blocks.saturating_mul(stat.f_frsize), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// The size of the disk at the last measurement.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.size_bytes.load(Ordering::Relaxed)
     }
 
     /// Free bytes at the last measurement.

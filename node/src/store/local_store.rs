@@ -25,11 +25,13 @@ use crate::{
         survey::BackupSurvey,
     },
     cluster::{
+        inventory::LocalInventory,
         joining::enrolment::secrets,
         leaving::short_lived,
         levels,
         member::{self, ClusterMember},
         membership::{DataDirectory, OpenedDirectory},
+        placer,
     },
     config::{
         Config,
@@ -91,18 +93,14 @@ impl LocalStore {
             (Some(cluster), Some(member)) => Some(Arc::new(ClusterMember::new(config, cluster, member, &stores)?)),
             _ => None,
         };
-        let mut settings = match &member {
-            Some(member) => member.settings(shards),
-            None => Settings::alone(config.hostname.to_string(), shards, Arc::new(clock::now)),
-        };
-        let watched = disk.clone();
-        settings.has_room = Arc::new(move || watched.accepting().is_ok());
+        let settings = settings(config, member.as_deref(), shards, disk.clone());
         startup.reached(Step::Logs);
         let hold = log_hold(config);
         let opened = Groups::open_with_hold(settings, &stores, hold.clone()).await;
         let groups = opened.map_err(|error| damage::explain(error, config))?;
         let backup = LocalBackup::new(config, &groups, hold);
-        let reporter = Reporter::new(groups.clone(), disk.clone(), directory, backup.clone());
+        let inventory = LocalInventory::new(&groups, &stores, &disk, config.store.capacity_bytes);
+        let reporter = Reporter::new(groups.clone(), disk.clone(), directory, backup.clone(), inventory);
         let cluster = match &member {
             Some(member) => {
                 startup.reached(Step::Directory);
@@ -130,14 +128,25 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
+        tasks.spawn(placer::place_until(survey.clone(), shutdown.clone()));
         backup.start(data, &cluster, &stores.blobs, &disk);
         let others = member.as_ref().map(|member| (member.peers.clone(), member.node_list.clone()));
         let backups = BackupSurvey::new(config, Some(backup), others);
         tasks.spawn(backups.clone().measure_until(shutdown.clone()));
         let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
-        tracing::info!(shards, "store open");
+        tracing::info!(shards = cluster.shards, "store open");
         Ok(Self { store, groups, stores, disk, blobs, cluster, survey, backups, readiness, member })
     }
+}
+
+/// The settings with which the groups are opened.
+fn settings(config: &Config, member: Option<&ClusterMember>, shards: u32, disk: Arc<DiskWatch>) -> Settings {
+    let mut settings = match member {
+        Some(member) => member.settings(shards),
+        None => Settings::alone(config.hostname.to_string(), shards, Arc::new(clock::now)),
+    };
+    settings.has_room = Arc::new(move || disk.accepting().is_ok());
+    settings
 }
 
 /// What receives the content of messages.

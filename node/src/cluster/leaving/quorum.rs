@@ -1,14 +1,15 @@
 //! Decides from the stores' reports whether a store may stop or be replaced. Errors say what to wait for.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use securanet_gateway::model::{
     nodes::{Node, NodeState},
+    placement::{Layout, ReplicaState, ShardReplica},
     report::{GroupReport, MemberReport},
 };
 use securanet_raft::placement::NEAR_ENTRIES;
 
-use crate::cluster::reports::Reports;
+use crate::cluster::{listed, reports::Reports};
 
 /// A learner that is silent for this long is down, and no longer counts as being filled.
 const LEARNER_DOWN_MILLIS: u64 = 60_000;
@@ -17,6 +18,7 @@ const LEARNER_DOWN_MILLIS: u64 = 60_000;
 pub(crate) struct Quorum<'r> {
     reports: &'r Reports,
     groups: Vec<&'r GroupReport>,
+    layout: Option<Arc<Layout>>,
 }
 
 impl<'r> Quorum<'r> {
@@ -28,7 +30,12 @@ impl<'r> Quorum<'r> {
             led.ok_or_else(|| format!("group {id} has no leader with a majority"))
         };
         let ids: BTreeSet<_> = all().map(|group| group.group).collect();
-        Ok(Self { reports, groups: ids.into_iter().map(leader).collect::<Result<_, _>>()? })
+        Ok(Self { reports, groups: ids.into_iter().map(leader).collect::<Result<_, _>>()?, layout: None })
+    }
+
+    /// Considers that stores have only the shards that this layout lists for them.
+    pub(crate) fn within(self, layout: Option<Arc<Layout>>) -> Self {
+        Self { layout, ..self }
     }
 
     /// Whether all groups keep a majority without this store. In a cluster of one or two stores none ever does, so there it is
@@ -49,6 +56,12 @@ impl<'r> Quorum<'r> {
         if is_heard || self.reports.get(node).is_some_and(Option::is_some) {
             return Err(format!("another process of node {node} responds, or did so seconds ago"));
         }
+        for shard in self.layout.iter().flat_map(|layout| layout.shards_in_use()) {
+            let is_there = shard.stores().is_some_and(|stores| stores.iter().any(|store| store.as_str() == node));
+            if is_there && self.groups.iter().all(|group| group.group != shard.group) {
+                return Err(format!("no store of group {} responds", shard.group));
+            }
+        }
         self.groups.iter().try_for_each(|group| self.majority_without(group, node))?;
         match active_stores(nodes).find(|other| other.facts.name.as_str() != node && self.is_being_filled(other)) {
             Some(other) => Err(format!("node {} is still receiving its replicas", other.facts.name)),
@@ -58,13 +71,20 @@ impl<'r> Quorum<'r> {
 
     /// Whether all replicas of a store are complete and current.
     pub(crate) fn is_back(&self, node: &str) -> bool {
+        let is_member = |replica: &ShardReplica| replica.node.as_str() == node && replica.state == ReplicaState::Member;
         self.groups
             .iter()
+            .filter(|group| self.listed(group).is_none_or(|replicas| replicas.iter().any(is_member)))
             .all(|group| group.members.iter().any(|member| member.node == node && self.is_healthy(group, member)))
     }
 
+    fn listed(&self, group: &GroupReport) -> Option<&[ShardReplica]> {
+        listed::replicas(self.layout.as_deref(), group.group)
+    }
+
+    /// Listed replicas do not count: they arrive whenever stores are rebalanced, and take no vote before they are complete.
     fn is_being_filled(&self, store: &Node) -> bool {
-        !self.groups.iter().all(|group| {
+        !self.groups.iter().filter(|group| self.listed(group).is_none()).all(|group| {
             let member = group.members.iter().find(|member| Some(member.replica) == store.replica);
             member.is_some_and(|member| {
                 member.voter || self.is_healthy(group, member) || member.silent_millis > Some(LEARNER_DOWN_MILLIS)
@@ -140,6 +160,16 @@ mod tests {
             assert_eq!(may_stop(&reports, "c"), Ok(()));
             assert!(!Quorum::of(&reports).unwrap().is_back("c"));
         }
+    }
+
+    #[test]
+    fn store_is_back_without_the_shards_that_are_not_listed_for_it() {
+        let mut reports = reports();
+        group_of(&mut reports, "a", 0).members.pop();
+        assert!(!Quorum::of(&reports).unwrap().is_back("c"));
+        let mut layout = Layout::initial(2);
+        layout.shards[0].replicas = Some(Vec::new());
+        assert!(Quorum::of(&reports).unwrap().within(Some(Arc::new(layout))).is_back("c"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::quorum::Quorum;
 use crate::{
-    cluster::{lifecycle, member::change},
+    cluster::{lifecycle, listed, member::change},
     status::survey::Survey,
 };
 
@@ -56,7 +56,8 @@ async fn try_take(survey: &Survey, name: &NodeName) -> anyhow::Result<()> {
 pub(crate) async fn give_back(survey: &Survey, name: &NodeName) {
     loop {
         if let Some(&taken) = lifecycle::state(&survey.groups).await.stopped.get(name)
-            && Quorum::of(&survey.reports().await).is_ok_and(|quorum| quorum.is_back(name.as_str()))
+            && Quorum::of(&survey.reports().await)
+                .is_ok_and(|quorum| quorum.within(listed::layout(&survey.groups)).is_back(name.as_str()))
             && let Err(error) =
                 change(&survey.groups, LifecycleCommand::ReturnStopPermit { name: name.clone(), taken }.into()).await
         {

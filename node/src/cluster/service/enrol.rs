@@ -15,7 +15,9 @@ use securanet_wire::enrolment::{
 };
 
 use super::{Refused, Registrar, nodes};
-use crate::cluster::{joining::authority, leaving::quorum::Quorum, lifecycle, member::query_local_directory, reports};
+use crate::cluster::{
+    joining::authority, leaving::quorum::Quorum, lifecycle, listed, member::query_local_directory, reports,
+};
 
 impl Registrar {
     /// Proves that this store is a member and knows the secret. It needs no majority.
@@ -65,7 +67,7 @@ impl Registrar {
         let mut reports = reports::request(&*self.peers, others.map(String::from)).await;
         reports.insert(self.node.to_string(), Some(self.reporter.report().await));
         if new.store {
-            return Quorum::of(&reports)?.may_replace(new.name.as_str(), nodes);
+            return Quorum::of(&reports)?.within(listed::layout(&self.groups)).may_replace(new.name.as_str(), nodes);
         }
         let is_connected = reports.values().flatten().any(|report| report.watcher_levels.contains_key(&new.name));
         if is_connected { Err(format!("another process of node {} is connected", new.name)) } else { Ok(()) }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use securanet_gateway::{
     link::{ClusterId, Identity, NodeName, PeerInfo, level_of, sha256},
     model::{
+        GroupId,
         directory::{Cluster, DirectoryCommand, DirectoryReply},
         level::Level,
         nodes::{Authority, Node, NodeFacts, NodeState},
@@ -19,8 +20,8 @@ use securanet_wire::enrolment::{
     Certificate, MESSAGE_BYTES_MAX, NodeJoinRequest, REPORT_BYTES_MAX, StoreAddress, Welcome, join_from_wire,
     joined_to_wire,
     proto::{
-        GreetReply, GreetRequest, IntroduceReply, IntroduceRequest, JoinReply, JoinRequest, LogMarks, RenewReply,
-        RenewRequest, ReportReply, ReportRequest,
+        GreetReply, GreetRequest, IntroduceReply, IntroduceRequest, InventoryReply, InventoryRequest, JoinReply,
+        JoinRequest, LogMarks, RenewReply, RenewRequest, ReportReply, ReportRequest,
         enrolment_server::{Enrolment, EnrolmentServer},
         membership_server::{Membership, MembershipServer},
     },
@@ -29,6 +30,7 @@ use securanet_wire::enrolment::{
 use tonic::{Request, Response, Status};
 
 use super::{
+    inventory,
     joining::authority,
     node_list::{LinkPeers, NodeList, incarnation},
     old_copy::OldCopyCheck,
@@ -99,7 +101,18 @@ impl Registrar {
         };
         let stores = stores.filter_map(store).collect();
         tracing::info!(node = %node.facts.name, site = %node.facts.site, replica = ?node.replica, "node joined");
-        Ok(Welcome { certificate, replica: node.replica, shards: cluster.shards, stores })
+        let shards = if self.has_first_shards(&client, &node).await? { cluster.shards } else { 0 };
+        Ok(Welcome { certificate, replica: node.replica, shards, stores })
+    }
+
+    /// Whether a node that has just joined creates the first shards of `default`. Not if their replicas were listed before.
+    async fn has_first_shards(&self, client: &StoreClient, node: &Node) -> Result<bool, Refused> {
+        if !node.facts.store || self.groups.levels().of(GroupId::DIRECTORY) < Level::PLACEMENTS {
+            return Ok(true);
+        }
+        let layout = client.read(queries::layout(None)).await.map_err(|error| error.to_string())?;
+        let replicas = super::listed::replicas(layout.as_ref(), GroupId::new(1));
+        Ok(replicas.is_none_or(|replicas| replicas.iter().any(|replica| Some(replica.id) == node.replica)))
     }
 
     async fn renew(&self, identity: &Identity, request: &[u8]) -> Result<Certificate, Refused> {
@@ -204,6 +217,11 @@ impl Membership for Registrar {
         let store = store.ok_or_else(|| Status::permission_denied("only stores compare their logs"))?;
         self.old_copy.receive(store.as_str(), request.get_ref());
         Ok(Response::new(self.old_copy.marks_for(store.as_str())))
+    }
+
+    async fn inventory(&self, _request: Request<InventoryRequest>) -> Result<Response<InventoryReply>, Status> {
+        let report = self.reporter.inventory.report().await.map_err(Status::unavailable)?;
+        Ok(Response::new(inventory::to_wire(&report)))
     }
 
     async fn greet(&self, _request: Request<GreetRequest>) -> Result<Response<GreetReply>, Status> {

@@ -27,8 +27,9 @@ const START_PAUSE: Duration = Duration::from_millis(250);
 /// Time of one pass for the deleted mail of one account, so that no client can keep the purger from the others.
 const ACCOUNT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Starts the retention as soon as the levels allow, and purges once a minute; never returns.
-pub(crate) async fn maintain(client: &StoreClient, shards: u32, is_leader: impl Fn(GroupId) -> bool) {
+/// Starts the retention as soon as the levels allow, and purges once a minute; never returns. `shards` counts the first
+/// shards: later ones retain before they open. `led` returns the groups that this store leads.
+pub(crate) async fn maintain(client: &StoreClient, shards: u32, led: impl Fn() -> Vec<GroupId>) {
     let mut is_started = false;
     let mut next_pass = Instant::now() + INTERVAL;
     loop {
@@ -36,8 +37,8 @@ pub(crate) async fn maintain(client: &StoreClient, shards: u32, is_leader: impl 
             is_started = start(client, shards).await;
         }
         if Instant::now() >= next_pass {
-            let is_mine = |group: &GroupId| is_leader(*group) && client.supports_deleted_mail(*group);
-            let led: Vec<GroupId> = (1..=shards).map(GroupId::new).filter(is_mine).collect();
+            let is_mine = |group: &GroupId| *group != GroupId::DIRECTORY && client.supports_deleted_mail(*group);
+            let led: Vec<GroupId> = led().into_iter().filter(is_mine).collect();
             if let Err(error) = pass(client, &led, clock::now()).await {
                 tracing::info!(%error, "purge of deleted mail postponed");
             }

@@ -15,6 +15,7 @@ use securanet_gateway::{
         delivery::{QueueCommand, QueueQuery},
         directory::{DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         lifecycle::LifecycleCommand,
+        placement::PlacementCommand,
         policy::CLUSTER_PAUSED,
     },
 };
@@ -106,6 +107,11 @@ const fn senders_of_directory_command(command: &DirectoryCommand) -> Senders<'_>
         C::Source(_) | C::Protection(_) => Senders::Nodes,
         // Results of outbound delivery.
         C::PutStsPolicy(_) | C::CountTls(_) | C::TakeTlsReport { .. } | C::SettleTlsReport { .. } => Senders::Nodes,
+        // The admin API of a gateway. Only stores can know where replicas are and how far they got.
+        C::Placement(PlacementCommand::Add(_) | PlacementCommand::Set(_) | PlacementCommand::SetSourceRule { .. }) => {
+            Senders::Nodes
+        }
+        C::Placement(_) => Senders::Stores,
         C::UpdateNode(facts) if facts.store => Senders::Stores,
         C::UpdateNode(facts) => Senders::StoresAnd(&facts.name),
         C::SetNodeState { name, .. } | C::Lifecycle(LifecycleCommand::ForgetGateway { name, .. }) => {
@@ -170,6 +176,7 @@ const fn senders_of_directory_query(query: &DirectoryQuery) -> Senders<'_> {
         | Q::Source(_)
         | Q::Protection(_)
         | Q::Changes(_)
+        | Q::Placement(_)
         | Q::Lifecycle => Senders::Nodes,
         Q::JoinTokens | Q::EnrolmentSecrets => Senders::Stores,
         Q::Authority => Senders::NoNode,
@@ -288,6 +295,11 @@ mod tests {
             DirectoryCommand::UpdateNode(facts("a", true)),
             DirectoryCommand::UpdateNode(facts("g", true)),
             DirectoryCommand::UpdateNode(facts("other-gateway", false)),
+            DirectoryCommand::Placement(PlacementCommand::Start),
+            DirectoryCommand::Placement(PlacementCommand::Forget {
+                group: GroupId::new(1),
+                replica: ReplicaId::new(1),
+            }),
             set_state("a"),
             set_state("other-gateway"),
         ];
@@ -351,6 +363,11 @@ mod tests {
             Command::Directory(DirectoryCommand::CountTls(Vec::new())),
             Command::Directory(DirectoryCommand::UpdateNode(facts("g", false))),
             Command::Directory(set_state("g")),
+            Command::Directory(DirectoryCommand::Placement(PlacementCommand::SetSourceRule {
+                source: "corp".parse().expect("a name"),
+                under: String::new(),
+                placement: None,
+            })),
         ];
         assert_eq!(sender("g", false).refuse(&commands), None);
     }

@@ -15,6 +15,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod listed;
 pub(crate) mod member;
 pub(crate) mod membership;
+pub(crate) mod move_conditions;
 pub(crate) mod node_list;
 mod old_copy;
 pub(crate) mod placer;

@@ -31,7 +31,7 @@ use crate::{
         levels,
         member::{self, ClusterMember},
         membership::{DataDirectory, OpenedDirectory},
-        placer,
+        move_conditions, placer,
     },
     config::{
         Config,
@@ -133,6 +133,7 @@ impl LocalStore {
         let others = member.as_ref().map(|member| (member.peers.clone(), member.node_list.clone()));
         let backups = BackupSurvey::new(config, Some(backup), others);
         tasks.spawn(backups.clone().measure_until(shutdown.clone()));
+        tasks.spawn(move_conditions::supply_until(survey.clone(), backups.clone(), shutdown.clone()));
         let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
         tracing::info!(shards = cluster.shards, "store open");
         Ok(Self { store, groups, stores, disk, blobs, cluster, survey, backups, readiness, member })

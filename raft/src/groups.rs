@@ -138,7 +138,6 @@ impl Groups {
         Ok(groups)
     }
 
-    #[cfg(test)]
     pub(crate) fn router(&self) -> &Router {
         &self.0.router
     }

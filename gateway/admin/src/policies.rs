@@ -75,6 +75,7 @@ fn kind_text(kind: Kind) -> String {
         Kind::Domains => "domains such as example.org,example.net, or empty".to_owned(),
         Kind::Extensions => "extensions such as exe,js, or empty".to_owned(),
         Kind::Size => "a size such as 20G, or empty".to_owned(),
+        Kind::Placement => "the name of a placement".to_owned(),
         Kind::Host => "a host name, or empty".to_owned(),
         Kind::Durations { count_min: 1, count_max: 1, .. } => "a time such as 4h".to_owned(),
         Kind::Durations { count_max: 1, .. } => "a time such as 4h, or empty".to_owned(),

@@ -3,16 +3,24 @@
 //! All of it is in the directory group, from [`Level::PLACEMENTS`](crate::level::Level::PLACEMENTS) and
 //! [`PlacementCommand::Start`] on. Before, and for `default` until its sites are named, each store has each shard.
 
+mod change;
+mod choice;
 mod command;
+mod distinguished_name;
+mod homes;
 mod inventory;
+mod sites;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    choice::{shard_among, spread},
     command::{PlacementAnswer, PlacementCommand, PlacementQuery, SourceRule},
+    distinguished_name::{DISTINGUISHED_NAME_BYTES_MAX, DistinguishedName},
     inventory::{Inventory, ReplicaReport},
+    sites::active_sites,
 };
 pub use crate::nodes::PlacementName;
 use crate::{GroupId, NodeName, ReplicaId, SiteName};
@@ -27,6 +35,10 @@ pub const SHARDS_MAX: u32 = 1023;
 pub const REPLICAS_PER_STORE_MAX: usize = 128;
 /// Replicas and accounts are not moved to a store that would then be fuller than this.
 pub const FILL_PERCENT_MAX: u64 = 90;
+/// Rules of all sources together.
+pub const SOURCE_RULES_MAX: usize = 1000;
+/// Accounts of one [`PlacementQuery::Wanted`]; the answer ends after that many.
+pub const WANTED_ACCOUNTS_MAX: usize = 1000;
 
 impl PlacementName {
     /// Whether this is [`DEFAULT`].
@@ -124,6 +136,19 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Its listed replicas; none while each store has one.
+    #[must_use]
+    pub fn listed(&self) -> &[ShardReplica] {
+        self.replicas.as_deref().unwrap_or_default()
+    }
+
+    /// Whether only its number is known, because [`PlacementCommand::Register`] has added a later shard. It may exist
+    /// on a store that has not reported it yet, so it is never founded again.
+    #[must_use]
+    pub fn is_vacant(&self) -> bool {
+        self.state == ShardState::Creating && self.home.is_none() && self.listed().is_empty()
+    }
+
     /// The stores that can serve it, members first; none if all stores can.
     #[must_use]
     pub fn stores(&self) -> Option<Vec<&NodeName>> {
@@ -180,6 +205,11 @@ impl Layout {
     /// The shards that may have accounts or queued mail, ascending.
     pub fn shards_in_use(&self) -> impl Iterator<Item = &Shard> {
         self.shards.iter().filter(|shard| shard.state != ShardState::Creating)
+    }
+
+    /// The shards of a placement, ascending, without vacant ones.
+    pub fn shards_of(&self, placement: &PlacementName) -> impl Iterator<Item = &Shard> {
+        self.shards.iter().filter(move |shard| shard.placement == *placement && !shard.is_vacant())
     }
 
     /// The stored home of a group.

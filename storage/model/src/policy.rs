@@ -9,8 +9,10 @@ pub mod protection;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::catalogue::{CATALOGUE, CLUSTER_PAUSED, REPLACE_AFTER, level};
-use crate::{AccountId, DomainId, DomainName, sending::Network};
+pub use self::catalogue::{
+    ACCOUNT_PLACEMENT, CATALOGUE, CLUSTER_PAUSED, CLUSTER_REBALANCE, REPLACE_AFTER, SHARD_BYTES_MAX, level,
+};
+use crate::{AccountId, DomainId, DomainName, placement::PlacementName, sending::Network};
 
 /// Type of a policy's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +47,8 @@ pub enum Kind {
     Extensions,
     /// A size such as `20G`, or none. See [`bytes_of`].
     Size,
+    /// The name of a placement.
+    Placement,
 }
 
 /// Entries of a list of domains or extensions.
@@ -219,6 +223,9 @@ impl Policy {
             Kind::Host => (value.is_empty() || DomainName::parse(value).is_ok(), "a host name, or empty".to_owned()),
             Kind::Domains => (domains_of(value).is_some(), format!("up to {NAMES_MAX} domains such as example.org")),
             Kind::Size => (bytes_of(value).is_some(), "a size such as 500M or 20G, or empty".to_owned()),
+            Kind::Placement => {
+                (value.parse::<PlacementName>().is_ok(), "the name of a placement, in lower case".to_owned())
+            }
             Kind::Extensions => {
                 (extensions_of(value).is_some(), format!("up to {NAMES_MAX} extensions such as exe,js"))
             }
@@ -297,7 +304,7 @@ mod tests {
     #[test]
     fn levels_of_released_policies_are_frozen() {
         let count = |number| CATALOGUE.iter().filter(|policy| level(policy.key).get() == number).count();
-        assert_eq!([1, 5, 6, 7].map(count), [15, 10, 32, 6]);
+        assert_eq!([1, 5, 6, 7].map(count), [15, 10, 32, 9]);
         let keys = ["queue.retry_after", "contacts.collect", "filter.malware", "filter.phishing", "no.such"];
         assert_eq!(keys.map(|key| level(key).get()), [1, 5, 6, 7, 1]);
     }

@@ -8,6 +8,7 @@ use crate::{
     level::Level,
     nodes::SourceName,
     properties::{Messages, Properties},
+    source::EntryId,
 };
 
 /// A change to the layout. The reply is `Done` or a refusal.
@@ -123,6 +124,8 @@ pub enum PlacementQuery {
     SourceRules,
     /// The placements in which these accounts belong by policies and rules; at most 1,000 accounts.
     Wanted(Vec<AccountId>),
+    /// A page of the distinguished names of a source's entries, after this entry; empty at the end.
+    Locations(SourceName, Option<EntryId>),
 }
 
 /// Answer to a [`PlacementQuery`].
@@ -134,4 +137,6 @@ pub enum PlacementAnswer {
     SourceRules(Vec<SourceRule>),
     /// To `Wanted`, in the same order: none for an account that does not exist.
     Wanted(Vec<Option<PlacementName>>),
+    /// To `Locations`.
+    Locations(Vec<(EntryId, String)>),
 }

@@ -1,10 +1,19 @@
 //! The list of all policies.
 
 use super::{Kind, Policy, filter, protection};
-use crate::{contacts, deleted, level::Level, source};
+use crate::{contacts, deleted, level::Level, placement, source};
 
 /// The policy for how long an unreachable store keeps its votes.
 pub const REPLACE_AFTER: &str = "cluster.replace_after";
+
+/// The policy for the placement of new accounts.
+pub const ACCOUNT_PLACEMENT: &str = "account.placement";
+
+/// The policy for whether replicas move to even out the stores of a site: `on` or `off`.
+pub const CLUSTER_REBALANCE: &str = "cluster.rebalance";
+
+/// The policy for the size above which a shard gets no new accounts. See [`super::bytes_of`]; empty means no limit.
+pub const SHARD_BYTES_MAX: &str = "cluster.shard_bytes_max";
 
 /// The policy that stops everything which deletes or overwrites data by itself. A restore of the cluster sets it.
 pub const CLUSTER_PAUSED: &str = "cluster.paused";
@@ -55,6 +64,15 @@ const ENTRIES: &[Entry] = &[
         about: "whether app passwords may be used to log in",
     }.since(Level::FIRST),
     Policy {
+        key: ACCOUNT_PLACEMENT,
+        kind: Kind::Placement,
+        unit: "",
+        default: placement::DEFAULT,
+        per_domain: true,
+        per_account: true,
+        about: "the placement in which accounts belong; new accounts are created there, existing ones stay until they are moved",
+    }.since(Level::PLACEMENTS),
+    Policy {
         key: CLUSTER_PAUSED,
         kind: Kind::Boolean,
         unit: "",
@@ -64,6 +82,15 @@ const ENTRIES: &[Entry] = &[
         about: "whether purging of deleted mail, expiry of the quarantine, backups and synchronisation of sources are paused",
     }.since(Level::PAUSE),
     Policy {
+        key: CLUSTER_REBALANCE,
+        kind: Kind::Word(&["on", "off"]),
+        unit: "",
+        default: "on",
+        per_domain: false,
+        per_account: false,
+        about: "whether replicas move to even out the stores of a site; failed and draining stores are replaced in any case",
+    }.since(Level::PLACEMENTS),
+    Policy {
         key: REPLACE_AFTER,
         kind: Kind::Durations { count_min: 1, count_max: 1, seconds_max: RETRY_SECONDS_MAX },
         unit: "",
@@ -72,6 +99,15 @@ const ENTRIES: &[Entry] = &[
         per_account: false,
         about: "time, at least 10s, for which a store may be unreachable before other stores take over its votes",
     }.since(Level::FIRST),
+    Policy {
+        key: SHARD_BYTES_MAX,
+        kind: Kind::Size,
+        unit: "",
+        default: "256G",
+        per_domain: false,
+        per_account: false,
+        about: "size of its mail above which a shard of a placement with sites gets no new accounts; empty: no limit",
+    }.since(Level::PLACEMENTS),
     Policy {
         key: contacts::ANONYMOUS_NETWORKS,
         kind: Kind::Networks,

@@ -4,6 +4,7 @@ use crate::{
     AccountId, Answer, StoreError,
     directory::{DirectoryAnswer, DirectoryQuery},
     placement::{Layout, PlacementAnswer as A, PlacementName, PlacementQuery as Q, SourceRule},
+    source::{EntryId, SourceName},
 };
 
 const fn wrap(query: Q) -> DirectoryQuery {
@@ -27,5 +28,9 @@ typed_queries! {
     /// [`PlacementQuery::Wanted`](Q::Wanted).
     fn wanted_placements(accounts: Vec<AccountId>) -> Vec<Option<PlacementName>> {
         Q::Wanted(accounts); A::Wanted(value) => value
+    }
+    /// [`PlacementQuery::Locations`](Q::Locations).
+    fn entry_locations(source: SourceName, after: Option<EntryId>) -> Vec<(EntryId, String)> {
+        Q::Locations(source, after); A::Locations(value) => value
     }
 }

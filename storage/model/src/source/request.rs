@@ -90,11 +90,14 @@ pub enum SyncChange {
     Finish(u64, SyncReport),
     /// Sets or removes the rules for its senders.
     PutSenderRules(EntryId, Option<SenderRules>),
+    /// Sets or removes its distinguished name. If the source has rules for placements, a new account needs it.
+    Locate(EntryId, Option<String>),
 }
 
 impl SyncChange {
     const fn properties(&self) -> Properties<'_> {
         match self {
+            Self::Locate(..) => Properties::new(Level::PLACEMENTS, Messages::None),
             Self::PutSenderRules(..) => Properties::new(Level::SENDER_RULES, Messages::None),
             Self::PutValues(..) | Self::PutRelations(..) | Self::Remove(..) | Self::Finish(..) => {
                 Properties::new(Level::SOURCES, Messages::None)

@@ -10,8 +10,9 @@ mod deleted;
 mod lists;
 mod nodes;
 mod outbound;
+pub(crate) mod placement;
 mod recovery;
-mod source;
+pub(crate) mod source;
 mod sts;
 mod tls_reports;
 

@@ -7,6 +7,7 @@ use securanet_model::{
     delivery::QueueQuery,
     directory::{DirectoryQuery, Page},
     outbound::{Filter, OutboundQuery},
+    placement::PlacementQuery,
     record,
     request::Proposal,
 };
@@ -48,6 +49,9 @@ pub fn fuzz_state(space: Space, rows: Vec<(Vec<u8>, Vec<u8>)>, proposal: &Propos
         DirectoryQuery::Aliases(page.clone()),
         DirectoryQuery::Lists(page),
         DirectoryQuery::Policies,
+        DirectoryQuery::Placement(PlacementQuery::Layout(None)),
+        DirectoryQuery::Placement(PlacementQuery::SourceRules),
+        DirectoryQuery::Placement(PlacementQuery::Wanted(vec![AccountId::new(1)])),
     ];
     let mut queries: Vec<Query> = directory.into_iter().map(Query::Directory).collect();
     for address in addresses(&store, space) {

@@ -6,13 +6,16 @@ use securanet_kv::Direction;
 use securanet_model::{
     AccountId, Address, Epoch, GroupId, UnixMillis,
     directory::{Account, AccountStatus, DirectoryRefusal, DirectoryReply, Quota, Verifiers},
+    placement::spread,
     policy::Scope,
 };
 
 use super::{
     Failure, Outcome,
     addresses::{self, AddressRow},
-    aliases, cluster, credentials, forwardings, grants, policies, references, removed, source,
+    aliases, cluster, credentials, forwardings, grants,
+    placement::choice::{self, Origin},
+    policies, references, removed, source,
 };
 use crate::{
     EngineError,
@@ -67,13 +70,8 @@ pub(super) fn oldest_active(view: &ReadView<'_>) -> Result<Option<Account>, Engi
     Ok(oldest)
 }
 
-/// Creates an account in the shard that `shard` chooses for its id.
-pub(super) fn create(
-    tx: &mut Tx<'_>,
-    clock: UnixMillis,
-    new: &NewAccount<'_>,
-    shard: impl FnOnce(AccountId) -> GroupId,
-) -> Outcome {
+/// Creates an account in a shard of the placement in which it belongs.
+pub(super) fn create(tx: &mut Tx<'_>, clock: UnixMillis, new: &NewAccount<'_>, origin: Origin<'_>) -> Outcome {
     check_text("a display name", new.display_name, DISPLAY_NAME_BYTES_MAX)?;
     let id = AccountId::new(cluster::next_account(tx)?);
     let domain = addresses::claim(tx, new.address, AddressRow::Account(id))?;
@@ -85,7 +83,7 @@ pub(super) fn create(
         display_name: new.display_name.to_owned(),
         status: AccountStatus::Active,
         quota: new.quota,
-        group: shard(id),
+        group: choice::of_new_account(&tx.view(), id, domain.id, origin)?,
         epoch: Epoch::new(0),
         credential_version: 1,
         created: clock,
@@ -157,21 +155,13 @@ pub(super) fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<(),
 /// The shard of a new account: a hash of its id distributes accounts over all shards. Later the account's row says
 /// where it is, not this hash.
 pub(super) fn initial_shard(id: AccountId, shards: u32) -> GroupId {
-    GroupId::new(u32::try_from(spread(id) % u64::from(shards.max(1))).unwrap_or(0) + 1)
+    GroupId::new(u32::try_from(spread(id.get()) % u64::from(shards.max(1))).unwrap_or(0) + 1)
 }
 
 /// The shard of a new account, out of the given ones.
 pub(super) fn one_of(id: AccountId, shards: &[u32]) -> GroupId {
-    let at = usize::try_from(spread(id) % (shards.len() as u64).max(1)).unwrap_or(0);
+    let at = usize::try_from(spread(id.get()) % (shards.len() as u64).max(1)).unwrap_or(0);
     GroupId::new(shards.get(at).copied().unwrap_or(1))
-}
-
-fn spread(id: AccountId) -> u64 {
-    // SplitMix64's finaliser: every bit of the id reaches every bit of the hash.
-    let mut hash = id.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
 }
 
 pub(super) fn store(tx: &mut Tx<'_>, account: &Account) {

@@ -28,6 +28,7 @@ mod lifecycle;
 mod lists;
 mod nodes;
 mod pages;
+mod placement;
 mod policies;
 mod protection;
 mod references;
@@ -45,7 +46,7 @@ use securanet_model::{
     request::Topic,
 };
 
-use self::addresses::AllowedTargets;
+use self::{addresses::AllowedTargets, placement::choice::Origin};
 use crate::{
     EngineError,
     counter_jump::Jump,
@@ -126,12 +127,12 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::DeleteDomain { name } => domains::delete(tx, name),
         C::CreateAccount { address, display_name, password, quota } => {
             let new = accounts::NewAccount { address, display_name, password: password.as_ref(), quota: *quota };
-            accounts::create(tx, clock, &new, |id| accounts::initial_shard(id, cluster.shards))
+            accounts::create(tx, clock, &new, Origin::Operator)
         }
         C::CreateAccountIn { site, address, display_name, password, quota } => {
             let new = accounts::NewAccount { address, display_name, password: password.as_ref(), quota: *quota };
-            let shards = nodes::shards_at_home(&tx.view(), cluster.shards, site)?;
-            accounts::create(tx, clock, &new, |id| accounts::one_of(id, &shards))
+            placement::choice::check_home(&tx.view(), cluster.shards, site)?;
+            accounts::create(tx, clock, &new, Origin::Site(site))
         }
         C::UpdateAccount { account, display_name, status, quota } => {
             accounts::update(tx, *account, display_name.as_deref(), *status, *quota)
@@ -184,6 +185,7 @@ fn run(tx: &mut Tx<'_>, clock: UnixMillis, command: &DirectoryCommand) -> Outcom
         C::Lifecycle(command) => lifecycle::apply(tx, clock, command),
         C::Source(command) => source::apply(tx, clock, command),
         C::Protection(command) => protection::apply(tx, clock, command),
+        C::Placement(command) => placement::apply(tx, command),
     }
 }
 
@@ -193,6 +195,7 @@ pub(crate) fn recover(tx: &mut Tx<'_>, jump: Jump, lost: &[NodeName]) -> Result<
     nodes::jump(tx, jump)?;
     changes::recover(tx, jump)?;
     lost.iter().try_for_each(|name| nodes::remove_lost(tx, name))?;
+    placement::recover(tx, jump)?;
     tx.touch(Topic::Directory);
     Ok(())
 }
@@ -236,6 +239,7 @@ pub(crate) fn answer(view: &ReadView<'_>, query: &DirectoryQuery) -> Result<Dire
         Q::Source(query) => A::Source(source::answer(view, query)?),
         Q::Protection(query) => A::Protection(Box::new(protection::answer(view, query)?)),
         Q::Changes(query) => A::Changes(changes::answer(view, query)?),
+        Q::Placement(query) => A::Placement(placement::answer(view, query)?),
     })
 }
 

@@ -15,7 +15,7 @@ use securanet_model::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Failure, Outcome};
+use super::{Failure, Outcome, placement};
 use crate::{
     EngineError,
     counter_jump::Jump,
@@ -153,8 +153,9 @@ pub(super) fn update(tx: &mut Tx<'_>, facts: &NodeFacts) -> Outcome {
         let why = "whether it is a store stays as it joined: remove it and join again under another name";
         return Err(refused(&facts.name, why.to_owned()).into());
     }
+    placement::check_site(&tx.view(), &node, &facts.site)?;
     node.facts = facts.clone();
-    store(tx, &node);
+    store_and_follow(tx, &node)?;
     Ok(DirectoryReply::Node(node))
 }
 
@@ -170,7 +171,7 @@ pub(super) fn set_state(tx: &mut Tx<'_>, name: &NodeName, state: NodeState) -> O
         return Err(refused(name, "it is the last active store".to_owned()).into());
     }
     node.state = state;
-    store(tx, &node);
+    store_and_follow(tx, &node)?;
     Ok(DirectoryReply::Node(node))
 }
 
@@ -201,7 +202,7 @@ pub(super) fn admit(tx: &mut Tx<'_>, clock: UnixMillis, facts: &NodeFacts) -> Ou
     }
     let replica = if facts.store { Some(next_replica(tx)?) } else { None };
     let node = Node { facts: facts.clone(), state: NodeState::Active, replica, joined: clock };
-    store(tx, &node);
+    store_and_follow(tx, &node)?;
     Ok(DirectoryReply::Node(node))
 }
 
@@ -234,6 +235,13 @@ pub(super) fn find(view: &ReadView<'_>, name: &NodeName) -> Result<Option<Node>,
 
 fn get(view: &ReadView<'_>, name: &NodeName) -> Result<Node, Failure> {
     Ok(find(view, name)?.ok_or_else(|| DirectoryRefusal::NotFound(format!("node {name}")))?)
+}
+
+/// Stores a node, and adapts the layout if it is a store or replaces one.
+fn store_and_follow(tx: &mut Tx<'_>, node: &Node) -> Result<(), EngineError> {
+    let was_store = find(&tx.view(), &node.facts.name)?.is_some_and(|before| before.facts.store);
+    store(tx, node);
+    if was_store || node.facts.store { placement::follow_stores(tx) } else { Ok(()) }
 }
 
 fn store(tx: &mut Tx<'_>, node: &Node) {

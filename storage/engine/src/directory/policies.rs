@@ -10,7 +10,7 @@ use securanet_model::{
     record,
 };
 
-use super::{Outcome, accounts, domains};
+use super::{Outcome, accounts, domains, placement};
 use crate::{
     EngineError,
     keys::{Fields, Key, Table},
@@ -28,6 +28,9 @@ pub(super) fn set(tx: &mut Tx<'_>, key: &str, scope: Scope, value: Option<&str>)
     // A value may be removed even from a scope that the policy does not allow: the catalogue may have changed.
     if let Some(value) = value {
         known.check(scope, value).map_err(refused)?;
+        if known.kind == policy::Kind::Placement {
+            placement::must_exist(&tx.view(), value)?;
+        }
     }
     must_exist(&tx.view(), scope)?;
     let row = row_key(&tx.view(), scope, key);

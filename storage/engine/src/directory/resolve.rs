@@ -39,7 +39,7 @@ use securanet_model::{
 use super::{
     accounts,
     addresses::{self, AddressRow, Found},
-    aliases, cluster, domains, forwardings, lists, policies,
+    aliases, cluster, domains, forwardings, lists, placement, policies,
     source::{self, senders::SenderCheck},
 };
 use crate::{EngineError, keys::Table, tx::ReadView};
@@ -165,7 +165,8 @@ struct Path {
 struct Sender {
     address: Address,
     tenant: TenantId,
-    group: GroupId,
+    /// None while the restricted placement of its domain has no shard.
+    group: Option<GroupId>,
 }
 
 /// Collects the accounts and remote addresses that an address leads to, each once, in the order of the lists.
@@ -221,8 +222,7 @@ impl<'a> Walk<'a> {
 
     fn add_elsewhere(&mut self, address: &Address, path: Path) -> Result<(), EngineError> {
         let by = if path.by.is_some() { path.by.clone() } else { self.sender(address)? };
-        self.add_target(address, &Path { by, ..path });
-        Ok(())
+        self.add_target(address, &Path { by, ..path })
     }
 
     /// Whether an address is visited for the first time; an error when a limit is exceeded.
@@ -260,7 +260,7 @@ impl<'a> Walk<'a> {
         // After a list, the list stays the forwarder: its mail to the forwarding addresses of members has the list's
         // owner as sender.
         let at = Some(account.address.clone());
-        let own = Sender { address: account.address, tenant: account.tenant, group: account.group };
+        let own = Sender { address: account.address, tenant: account.tenant, group: Some(account.group) };
         let by = if path.through_list { path.by.clone() } else { Some(own) };
         let path = Path { folder: None, at, by, ..path };
         self.all(&forwarding.to, &path)
@@ -303,24 +303,30 @@ impl<'a> Walk<'a> {
 
     fn send_on(&mut self, target: &Address, path: &Path) -> Result<(), Stop> {
         if self.is_new(target, path)? {
-            self.add_target(target, path);
+            self.add_target(target, path)?;
         }
         Ok(())
     }
 
-    fn add_target(&mut self, target: &Address, path: &Path) {
-        let Some(by) = path.by.clone() else { return };
+    fn add_target(&mut self, target: &Address, path: &Path) -> Result<(), EngineError> {
+        let Some(by) = path.by.clone() else { return Ok(()) };
+        // The query fails, so the sender tries again later.
+        let group = by.group.ok_or_else(|| {
+            EngineError::Inconsistent(format!("{} cannot forward yet: its placement has no shard", by.address))
+        })?;
         self.found.onward.push(ForwardingTarget {
             address: target.clone(),
             by: by.address,
             tenant: by.tenant,
-            group: by.group,
+            group,
             through_list: path.list_owner.is_some(),
             list_owner: path.list_owner.clone(),
         });
+        Ok(())
     }
 
-    /// An alias or a list as forwarder. It has no shard of its own, so a hash of its address chooses one.
+    /// An alias or a list as forwarder. It has no shard of its own, so a hash of its address chooses one, within
+    /// the placement of its domain if that is restricted.
     fn sender(&self, address: &Address) -> Result<Option<Sender>, EngineError> {
         let domain = domains::get(self.view, address.domain())?;
         let cluster = cluster::get(self.view)?;
@@ -330,7 +336,7 @@ impl<'a> Walk<'a> {
             .canonical()
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-        let group = accounts::initial_shard(AccountId::new(hash), cluster.shards);
+        let group = placement::choice::of_forwarder(self.view, domain.id, hash, cluster.shards)?;
         Ok(Some(Sender { address: address.clone(), tenant: domain.tenant, group }))
     }
 

@@ -12,6 +12,7 @@ mod lifecycle;
 mod list_members;
 mod listings;
 mod nodes;
+mod placement;
 mod policies;
 mod properties;
 mod resolution;

@@ -15,7 +15,7 @@ use crate::harness::START;
 
 const GATEWAY: WorkerId = WorkerId([9; 16]);
 
-pub(super) fn source(name: &str, kind: SourceKind, exchange: Exchange) -> SourceCommand {
+pub(crate) fn source(name: &str, kind: SourceKind, exchange: Exchange) -> SourceCommand {
     SourceCommand::Put(Box::new(Source {
         name: name.parse().unwrap(),
         kind,

@@ -117,10 +117,16 @@ fn outbound_commands() -> Vec<Command> {
     commands.into_iter().map(Command::Outbound).collect()
 }
 
+/// The commands of each kind, with their group.
+fn logs() -> [(u32, Vec<Command>); 4] {
+    let placements = crate::frozen::placement::commands();
+    [(0, directory_commands()), (1, shard_commands()), (1, outbound_commands()), (0, placements)]
+}
+
 #[test]
 fn damaged_proposals_never_panic() {
     let mut noise = Noise(0x5eed);
-    for (group, commands) in [(0, directory_commands()), (1, shard_commands()), (1, outbound_commands())] {
+    for (group, commands) in logs() {
         let request = Execute {
             group: GroupId::new(group),
             request: securanet_model::RequestId::new([1; 16]),
@@ -138,7 +144,7 @@ fn damaged_proposals_never_panic() {
 #[test]
 fn damaged_state_never_panics() {
     let mut noise = Noise(0xbad);
-    for (number, commands) in [(0, directory_commands()), (1, shard_commands()), (1, outbound_commands())] {
+    for (number, commands) in logs() {
         let mut group = Group::new(number);
         // The last command runs on the damaged state.
         for command in &commands[..commands.len() - 1] {

@@ -18,8 +18,9 @@ use super::{
     super::{
         Failure, accounts,
         addresses::{self, AddressRow, AllowedTargets},
-        aliases, cluster, lists,
+        aliases, lists,
         nodes::too_many,
+        placement::{choice::Origin, rules},
         references,
     },
     invalid, links, relations,
@@ -75,6 +76,7 @@ pub(super) fn release(tx: &mut Tx<'_>, source: &SourceName, id: &EntryId) -> Res
     let Some(row) = rows::entry(&tx.view(), source, id)? else { return Ok(()) };
     tx.delete(rows::of_entry(&tx.view(), source, id));
     senders::forget(tx, (source, id))?;
+    rules::locate(tx, source, id, None)?;
     if let Some(account) = row.account {
         row.values.iter().try_for_each(|values| remove_names(tx, values))?;
         return links::remove(tx, account);
@@ -161,7 +163,7 @@ fn put_account(
     accounts::check_text("a display name", &user.display_name, accounts::DISPLAY_NAME_BYTES_MAX)?;
     let id = match row.account {
         Some(id) => id,
-        None => create_account(tx, clock, address)?,
+        None => create_account(tx, clock, at, address)?,
     };
     let mut account = accounts::must_exist(tx, id)?;
     if row.account.is_some() {
@@ -189,10 +191,14 @@ fn put_account(
     Ok(id)
 }
 
-fn create_account(tx: &mut Tx<'_>, clock: UnixMillis, address: &Address) -> Result<AccountId, Failure> {
-    let shards = cluster::get(&tx.view())?.map_or(1, |cluster| cluster.shards);
+fn create_account(
+    tx: &mut Tx<'_>,
+    clock: UnixMillis,
+    at: EntryRef<'_>,
+    address: &Address,
+) -> Result<AccountId, Failure> {
     let new = accounts::NewAccount { address, display_name: "", password: None, quota: Quota::default() };
-    match accounts::create(tx, clock, &new, |id| accounts::initial_shard(id, shards))? {
+    match accounts::create(tx, clock, &new, Origin::Entry(at.0, at.1))? {
         DirectoryReply::Account(account) => Ok(account.id),
         other => Err(EngineError::Inconsistent(format!("a new account has the reply {other:?}")).into()),
     }

@@ -21,8 +21,9 @@ use securanet_model::{
 pub(super) use self::{
     links::{cache_verifier, forget_account, link_of, receives_mail},
     local::aliases_of,
+    sources::must_exist,
 };
-use super::{Failure, Outcome, accounts, addresses};
+use super::{Failure, Outcome, accounts, addresses, placement};
 use crate::{
     EngineError,
     tx::{ReadView, Tx},
@@ -61,6 +62,7 @@ fn synchronise(tx: &mut Tx<'_>, clock: UnixMillis, source: &SourceName, change: 
         SyncChange::PutValues(id, values) => entries::put(tx, clock, (source, id), values),
         SyncChange::PutRelations(id, wanted) => relations::put(tx, (source, id), wanted),
         SyncChange::PutSenderRules(id, rules) => senders::put(tx, (source, id), rules.as_ref()),
+        SyncChange::Locate(id, name) => placement::rules::locate(tx, source, id, name.as_deref()),
         SyncChange::Remove(id) => entries::release(tx, source, id),
         SyncChange::Finish(request, report) => sources::finish(tx, source, *request, report),
     }

@@ -15,7 +15,7 @@ use securanet_model::{
 };
 
 use super::{
-    super::{Failure, domains, nodes::too_many},
+    super::{Failure, domains, nodes::too_many, placement},
     invalid,
     rows::{self, Kind},
 };
@@ -44,7 +44,7 @@ fn get(view: &ReadView<'_>, name: &SourceName) -> Result<Option<Source>, EngineE
     view.get_record(&rows::of_text(view, Kind::Source, name.as_str()))
 }
 
-pub(super) fn must_exist(view: &ReadView<'_>, name: &SourceName) -> Result<Source, Failure> {
+pub(in super::super) fn must_exist(view: &ReadView<'_>, name: &SourceName) -> Result<Source, Failure> {
     get(view, name)?.ok_or_else(|| DirectoryRefusal::NotFound(format!("source {name}")).into())
 }
 
@@ -80,6 +80,7 @@ pub(super) fn delete(tx: &mut Tx<'_>, name: &SourceName) -> Result<(), Failure> 
         return Err(invalid(format!("source {name} still has entries: repeat the request")));
     }
     remove_second_names(tx, &source);
+    placement::rules::forget_source(tx, name)?;
     let domains = rows::of_source(&tx.view(), Kind::Domain, name).range();
     for (key, _) in tx.view().scan(&domains, Direction::Forward, usize::MAX)? {
         tx.delete(key);

@@ -11,12 +11,13 @@ use securanet_gateway::{
         Address, Command, GroupId, Reply, StoreError,
         account::{AccountCommand, AccountReply},
         directory::{DirectoryReply, Quota},
+        level::Level,
         outbound::WorkerId,
         policy::Scope,
         queries, record,
         source::{
-            EntryId, EntryValues, RETENTION, Relations, SenderRules, Source, SourceCommand, StoredEntry, SyncChange,
-            SyncReport,
+            EntryId, EntryKind, EntryValues, RETENTION, Relations, SenderRules, Source, SourceCommand, StoredEntry,
+            SyncChange, SyncReport,
         },
     },
     store::client::{AccountLocation, StoreClient},
@@ -89,6 +90,7 @@ impl Run<'_> {
         existing: &Existing,
         report: &mut SyncReport,
     ) -> Result<(), StoreError> {
+        self.write_locations(&plan, report).await?;
         let is_written = self.write_values(inputs.stored, &mut plan, report).await?;
         let changed = if is_written { Some(self.stored().await?) } else { None };
         let stored = changed.as_ref().unwrap_or(inputs.stored);
@@ -163,6 +165,34 @@ impl Run<'_> {
             existing.extend(found.into_iter().map(|(address, of)| (address.canonical(), of)));
         }
         Ok(existing)
+    }
+
+    /// Stores the distinguished names of users, if the source has rules that place accounts by them.
+    async fn write_locations(&self, plan: &Plan, report: &mut SyncReport) -> Result<(), StoreError> {
+        let name = &self.source.name;
+        if self.store.store().level(GroupId::DIRECTORY) < Level::PLACEMENTS {
+            return Ok(());
+        }
+        let has_rules = self.store.read(queries::source_rules()).await?.iter().any(|rule| rule.source == *name);
+        let mut stored = BTreeMap::<EntryId, String>::new();
+        loop {
+            let after = stored.keys().next_back().cloned();
+            let page = self.store.read(queries::entry_locations(name.clone(), after)).await?;
+            if page.is_empty() {
+                break;
+            }
+            stored.extend(page);
+        }
+        let locate = |id: &EntryId, dn| (id.clone(), SyncChange::Locate(id.clone(), dn), String::new());
+        let mut changes: Vec<Change> = Vec::new();
+        for (id, _) in plan.values.iter().filter(|(_, values)| has_rules && matches!(values.kind, EntryKind::User(_))) {
+            let before = stored.remove(id);
+            let dn = self.mirror.get(id).map(|entry| entry.dn.for_server());
+            changes.extend(dn.filter(|dn| before.as_deref() != Some(*dn)).map(|dn| locate(id, Some(dn.to_owned()))));
+        }
+        // Names that are no longer updated would mislead a later rule.
+        changes.extend(stored.keys().map(|id| locate(id, None)));
+        self.write(changes, report).await.map(drop)
     }
 
     /// Returns whether anything was written. Afterwards the plan has the values that the directory has.

@@ -30,6 +30,7 @@ pub mod fuzz;
 
 mod admission;
 mod ahead;
+pub mod allocation;
 mod archive;
 mod batch;
 mod boot_clock;

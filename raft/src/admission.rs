@@ -47,6 +47,7 @@ impl Group {
     }
 
     async fn propose(&self, request: Execute, rows: u64) -> Outcome {
+        let _pending = self.batcher.pacer().request();
         self.batcher.submit(request, rows)?.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 

@@ -3,9 +3,12 @@
 //! Requests gather while a proposal is being written; when another one may be in flight, all of them share it. So a
 //! group with a single client commits each request by itself, and a busy one shares entries, fsyncs and wake-ups,
 //! without any timer. Each request is encoded by the task that submits it, so that the serial part only joins bytes.
+//! While the node is busy, the batchers of all its groups also wait for each other ([`pacer`]).
 //!
 //! Limits: number and bytes of waiting requests (beyond: `Busy`), proposals in flight; requests, bytes and rows of a
 //! proposal. A request whose caller stops waiting (at its deadline) before it is proposed is not proposed at all.
+
+mod pacer;
 
 use std::{
     collections::VecDeque,
@@ -15,6 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
+pub(crate) use pacer::Pacer;
 use parking_lot::Mutex;
 use securanet_model::{Execute, GroupId, Reply, StoreError, UnixMillis, record, request::Proposal};
 use tokio::{
@@ -48,6 +52,7 @@ pub(crate) struct Batcher {
     /// Nothing waits and nothing is in flight.
     idle: Notify,
     commits: Commits,
+    pacer: Arc<Pacer>,
 }
 
 #[derive(Default)]
@@ -82,10 +87,15 @@ struct Waiters {
 }
 
 impl Batcher {
-    pub(crate) fn new(group: GroupId, bounds: BatchBounds) -> Self {
+    pub(crate) fn new(group: GroupId, bounds: BatchBounds, pacer: Arc<Pacer>) -> Self {
         let queue = Mutex::default();
         let commits = Commits::of(group);
-        Self { group, bounds, queue, wake: Notify::new(), idle: Notify::new(), commits }
+        Self { group, bounds, queue, wake: Notify::new(), idle: Notify::new(), commits, pacer }
+    }
+
+    /// The pacer of the node, which counts the pending requests of all groups.
+    pub(crate) fn pacer(&self) -> &Pacer {
+        &self.pacer
     }
 
     /// Queues a request that touches at most this many rows.
@@ -134,6 +144,9 @@ impl Batcher {
 
     async fn next(&self, stamp: &impl Fn() -> Stamp) -> Option<(Proposed, Waiters)> {
         loop {
+            if self.can_gather() {
+                self.pacer.gather().await;
+            }
             let waits_for_stamp = {
                 let mut queue = self.queue.lock();
                 let stamp = stamp();
@@ -160,6 +173,16 @@ impl Batcher {
                 woken.await;
             }
         }
+    }
+
+    /// Whether a proposal is due that has room for more requests.
+    fn can_gather(&self) -> bool {
+        let queue = self.queue.lock();
+        let is_due = !queue.waiting.is_empty() && queue.in_flight < self.bounds.proposals_in_flight;
+        let has_room = queue.waiting.len() < self.bounds.requests_max
+            && queue.waiting_bytes < self.bounds.bytes_max
+            && queue.waiting.iter().map(|waiting| waiting.rows).fold(0, u64::saturating_add) < self.bounds.rows_max;
+        is_due && has_room && !queue.closed
     }
 
     /// Takes the waiting requests as one proposal, if another one may be in flight.
@@ -325,7 +348,7 @@ mod tests {
     }
 
     fn batcher(bounds: BatchBounds) -> Batcher {
-        Batcher::new(GroupId::new(1), bounds)
+        Batcher::new(GroupId::new(1), bounds, Arc::default())
     }
 
     #[test]
@@ -336,6 +359,34 @@ mod tests {
         assert_eq!(sizes, [Some(3), Some(2), None]);
         assert_eq!(batcher.depth(), (0, 2));
         drop(answers);
+    }
+
+    #[test]
+    fn only_a_due_proposal_with_room_waits_for_a_round() {
+        let can_gather = |bounds: BatchBounds| {
+            let batcher = batcher(bounds);
+            assert!(!batcher.can_gather(), "nothing waits");
+            let _answers = [1, 2].map(|number| batcher.submit(request(number), 10).unwrap());
+            batcher.can_gather()
+        };
+        let bounds = BatchBounds::default();
+        assert!(can_gather(bounds));
+        assert!(!can_gather(BatchBounds { requests_max: 2, ..bounds }));
+        assert!(!can_gather(BatchBounds { bytes_max: 10, ..bounds }));
+        assert!(!can_gather(BatchBounds { rows_max: 20, ..bounds }));
+        assert!(!can_gather(BatchBounds { proposals_in_flight: 0, ..bounds }));
+    }
+
+    #[tokio::test]
+    async fn requests_that_arrive_during_a_round_share_its_proposal() {
+        let batcher = batcher(BatchBounds::default());
+        batcher.pacer.stay_busy();
+        let stamp = || Stamp::Now(UnixMillis::new(1));
+        let _first = batcher.submit(request(1), 1).unwrap();
+        let mut next = Box::pin(batcher.next(&stamp));
+        assert!(futures::poll!(next.as_mut()).is_pending());
+        let _second = batcher.submit(request(2), 1).unwrap();
+        assert_eq!(next.await.unwrap().1.answers.len(), 2);
     }
 
     #[test]

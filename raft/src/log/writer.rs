@@ -21,7 +21,7 @@ use parking_lot::{Condvar, Mutex};
 use securanet_kv::{Durability, KeyValue, KvError, WriteBatch};
 use tokio::sync::oneshot;
 
-use crate::{FatalHook, log::tail::Tail, metric::Syncs, runtime, types::TypeConfig};
+use crate::{FatalHook, batch::Pacer, log::tail::Tail, metric::Syncs, runtime, types::TypeConfig};
 
 /// One round writes at most this much (or one job, if it is larger): early jobs shall not wait for megabytes that came
 /// later.
@@ -49,6 +49,8 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     /// None in a simulation, and after the thread has ended.
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// The groups that share this writer propose together, so that their entries share its syncs.
+    pub(super) pacer: Arc<Pacer>,
 }
 
 struct Shared {
@@ -75,7 +77,7 @@ impl Writer {
         } else {
             Some(thread::Builder::new().name("log-sync".to_owned()).spawn(move || run(&theirs))?)
         };
-        Ok(Self { shared, thread: Mutex::new(thread) })
+        Ok(Self { shared, thread: Mutex::new(thread), pacer: Arc::default() })
     }
 
     /// Queues a job; jobs are done in the order of the calls.

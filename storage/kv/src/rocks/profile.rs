@@ -174,6 +174,10 @@ fn log(options: &mut Options) {
 fn state(options: &mut Options) {
     options.set_max_write_buffer_number(3);
     options.set_atomic_flush(true);
+    // A delivery looks up several keys that do not exist (duplicates, thread, request). A filter saves searching the write
+    // buffers for them. It has ten bits for each row of 64 bytes.
+    options.set_memtable_prefix_bloom_ratio(0.02);
+    options.set_memtable_whole_key_filtering(true);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_bottommost_compression_type(DBCompressionType::Zstd);
 }
@@ -203,6 +207,25 @@ mod tests {
         port::{Durability, KeyRange, KeyValue, Read, WriteBatch},
         rocks::RocksStore,
     };
+
+    #[test]
+    fn lookup_of_a_missing_key_does_not_search_the_write_buffer() {
+        let directory = TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), Profile::state()).unwrap();
+        let mut batch = WriteBatch::new();
+        (0..1_000_u64).for_each(|number| batch.put((2 * number).to_be_bytes(), []));
+        store.write(batch, Durability::Volatile).unwrap();
+
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counted = PerfContext::default();
+        counted.reset();
+        for number in 0..2_000_u64 {
+            assert_eq!(store.get(&number.to_be_bytes()).unwrap().is_some(), number.is_multiple_of(2));
+        }
+        let filtered = counted.metric(PerfMetric::BloomMemtableMissCount);
+        set_perf_stats(PerfStatsLevel::Disable);
+        assert!(filtered >= 990, "only {filtered} of 1,000 missing keys were filtered");
+    }
 
     #[test]
     fn lookup_in_a_large_table_reads_few_blocks() {

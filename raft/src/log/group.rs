@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     RaftError,
+    batch::Pacer,
     format::{self, LogIdRow, VoteRow},
     log::{
         LogStore,
@@ -60,6 +61,11 @@ impl GroupLog {
     #[must_use]
     pub(crate) fn group(&self) -> GroupId {
         self.tail.group()
+    }
+
+    /// The pacer of all groups of the node.
+    pub(crate) fn pacer(&self) -> Arc<Pacer> {
+        self.writer.pacer.clone()
     }
 
     /// The first and last entry of the log, and its size.

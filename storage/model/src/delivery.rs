@@ -79,6 +79,8 @@ pub enum Delivered {
     Duplicate,
     /// The message was not stored.
     Refused(AccountRefusal),
+    /// The account has moved, and the message is queued for its new shard. It counts as delivered.
+    Redirected,
 }
 
 /// Reply to a [`Deliver`].

@@ -24,6 +24,7 @@ pub mod limits;
 pub mod literal;
 pub mod mailbox;
 mod majority;
+pub mod moves;
 pub mod nodes;
 pub mod outbound;
 pub mod placement;

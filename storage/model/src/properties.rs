@@ -8,7 +8,7 @@ use std::slice;
 use crate::{
     AccountId,
     account::{AccountCommand, AppendMessage},
-    content::NewMessage,
+    content::{BlobRef, NewMessage},
     delivery::{Deliver, DeliverTo, FanOut},
     level::Level,
     outbound::Acceptance,
@@ -21,6 +21,8 @@ pub struct Properties<'c> {
     pub level: Level,
     /// The messages that it adds. Their blobs are replicated before the entry, and are safe from garbage collection.
     pub messages: Messages<'c>,
+    /// Blobs that it refers to without a message. They are treated like those of messages.
+    pub blobs: &'c [BlobRef],
     /// Whether it may add an item to the group's queue of local deliveries, whose worker must then be woken.
     pub fans_out: bool,
     /// How the leader estimates the rows that it writes.
@@ -30,7 +32,7 @@ pub struct Properties<'c> {
 impl<'c> Properties<'c> {
     /// Of a command that queues no local delivery, and whose work is bounded by its size.
     pub(crate) const fn new(level: Level, messages: Messages<'c>) -> Self {
-        Self { level, messages, fans_out: false, cost: CostKind::Bounded }
+        Self { level, messages, blobs: &[], fans_out: false, cost: CostKind::Bounded }
     }
 
     pub(crate) const fn fanning_out(self, fans_out: bool) -> Self {

@@ -6,11 +6,12 @@ use crate::{
     AccountId, BlobId, DomainId, Epoch, GroupId, RequestId, UnixMillis,
     account::{AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountReply},
     contacts::{BookAnswer, BookCommand, BookQuery, BookReply, Owner},
-    content::NewMessage,
+    content::{BlobRef, NewMessage},
     deleted::{DeletedAnswer, DeletedCommand, DeletedQuery, DeletedReply},
-    delivery::{Deliver, DeliverReply, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
+    delivery::{Deliver, DeliverReply, Delivered, QueueAnswer, QueueCommand, QueueQuery, QueueReply},
     directory::{DirectoryAnswer, DirectoryCommand, DirectoryQuery, DirectoryReply},
     level::Level,
+    moves::{MoveAnswer, MoveCommand, MoveQuery, MoveReply},
     nodes::NodeName,
     outbound::{OutboundAnswer, OutboundCommand, OutboundQuery, OutboundReply},
     properties::{CostKind, LocalRecipients, Messages, Properties},
@@ -45,6 +46,8 @@ pub enum Command {
     RecoverByClock(UnixMillis, Recover),
     /// To deleted mail or a removed account.
     Deleted(DeletedCommand),
+    /// A step of an account's move to another shard.
+    Move(MoveCommand),
 }
 
 impl Command {
@@ -69,6 +72,7 @@ impl Command {
             Self::Contacts(_, _, command) => command.properties(),
             Self::Screening(command) => command.properties(),
             Self::Deleted(command) => command.properties(),
+            Self::Move(command) => command.properties(),
             Self::RecoverByClock(..) => Properties::new(Level::RECOVERY_BY_CLOCK, Messages::None),
         }
     }
@@ -84,6 +88,12 @@ impl Command {
         self.properties().messages.iter()
     }
 
+    /// The blobs that it refers to: those of its messages, and those of imported rows.
+    pub fn blobs(&self) -> impl Iterator<Item = &BlobRef> {
+        let properties = self.properties();
+        properties.messages.iter().flat_map(|message| &message.blobs).chain(properties.blobs)
+    }
+
     /// The local accounts that it delivers to.
     pub fn local_recipients(&mut self) -> LocalRecipients<'_> {
         match self {
@@ -97,6 +107,7 @@ impl Command {
             | Self::Recover(_)
             | Self::RecoverByClock(..)
             | Self::Deleted(_)
+            | Self::Move(_)
             | Self::RaiseLevel(_)
             | Self::Contacts(..) => LocalRecipients::None,
         }
@@ -168,6 +179,8 @@ pub enum Reply {
     Screening(ScreeningReply),
     /// To `Deleted`.
     Deleted(DeletedReply),
+    /// To `Move`, and to the commands of a request that meets a moving account.
+    Move(MoveReply),
 }
 
 impl Reply {
@@ -183,10 +196,17 @@ impl Reply {
             Self::Contacts(reply) => reply.is_refusal(),
             Self::Screening(reply) => reply.is_refusal(),
             Self::Deleted(reply) => reply.is_refusal(),
+            Self::Move(reply) => reply.is_refusal(),
             Self::Unknown | Self::WrongGroup => true,
             Self::Recovered { .. } | Self::Level(_) => false,
         }
     }
+}
+
+/// Whether a delivery was queued for the new shard of its account. The queue's worker must then be woken.
+#[must_use]
+pub fn is_redirected(reply: &Reply) -> bool {
+    matches!(reply, Reply::Deliver(DeliverReply::Outcomes(outcomes)) if outcomes.contains(&Delivered::Redirected))
 }
 
 /// A request: commands that one group commits together, in order, in one log entry.
@@ -242,6 +262,8 @@ pub enum Query {
     Screening(ScreeningQuery),
     /// About deleted mail or removed accounts.
     Deleted(DeletedQuery),
+    /// About moves of accounts.
+    Move(MoveQuery),
 }
 
 /// Totals of a group.
@@ -295,6 +317,8 @@ pub enum Answer {
     Screening(ScreeningAnswer),
     /// To `Deleted`.
     Deleted(DeletedAnswer),
+    /// To `Move`, and to a query about a moving account.
+    Move(MoveAnswer),
 }
 
 /// The state that a session has seen. A replica that has applied less does not answer the session's queries.

@@ -36,6 +36,7 @@ mod changes;
 mod deleted;
 mod directory;
 mod group;
+mod moves;
 mod outbound;
 mod placement;
 mod protection;
@@ -44,8 +45,8 @@ mod screening;
 mod source;
 
 pub use self::{
-    account::*, books::*, changes::*, deleted::*, directory::*, group::*, outbound::*, placement::*, protection::*,
-    queue::*, screening::*, source::*,
+    account::*, books::*, changes::*, deleted::*, directory::*, group::*, moves::*, outbound::*, placement::*,
+    protection::*, queue::*, screening::*, source::*,
 };
 
 /// A query of the enum `Q` whose answer is a `T`.

@@ -63,7 +63,8 @@ pub(crate) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, command: &DeletedCommand
     }))
 }
 
-fn start(tx: &mut Tx<'_>) -> Result<DeletedReply, EngineError> {
+/// Makes the group retain deleted mail from now on.
+pub(crate) fn start(tx: &mut Tx<'_>) -> Result<DeletedReply, EngineError> {
     if !is_started(&tx.view())? {
         tx.put_record(tx.key(Table::Retained), &Retained::default());
     }

@@ -6,6 +6,7 @@ use securanet_model::{
     deleted::{DeletedQuery, Selection, Terms},
     delivery::QueueQuery,
     directory::{DirectoryQuery, Page},
+    moves::MoveQuery,
     outbound::{Filter, OutboundQuery},
     placement::PlacementQuery,
     record,
@@ -65,6 +66,7 @@ pub fn fuzz_state(space: Space, rows: Vec<(Vec<u8>, Vec<u8>)>, proposal: &Propos
     ]);
     queries.extend(outbound_queries().map(Query::Outbound));
     queries.extend(deleted_queries().map(Query::Deleted));
+    queries.extend(move_queries().map(Query::Move));
     for query in queries {
         drop(answer(&store, space, &query));
     }
@@ -82,6 +84,20 @@ fn deleted_queries() -> [DeletedQuery; 6] {
         DeletedQuery::Due { account, terms, now: UnixMillis::new(0) },
         DeletedQuery::Terms(vec![account]),
         DeletedQuery::RemovedAccounts(None),
+    ]
+}
+
+/// The queries about moves that decode rows, for the first account of a group.
+fn move_queries() -> [MoveQuery; 7] {
+    let accounts = vec![AccountId::new(1)];
+    [
+        MoveQuery::List(0),
+        MoveQuery::Requests(GroupId::new(1), 0),
+        MoveQuery::Locations(accounts.clone()),
+        MoveQuery::Unfinished(None),
+        MoveQuery::Residents(None),
+        MoveQuery::Residences(accounts),
+        MoveQuery::Leftovers(None),
     ]
 }
 

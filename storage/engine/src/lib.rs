@@ -7,8 +7,9 @@
 //!
 //! This file dispatches commands and queries: `requests` stores replies for retries, `directory` is group 0, `account`
 //! has the mailboxes of a shard, `queue` and `fanin` are the two ends of the fan-out, `queue::outbound` is the queue
-//! for remote recipients, `contacts` has the address books, `screening` the quarantine. A command runs inside a
-//! savepoint, which is rolled back when the command is refused. So a refused command changes nothing.
+//! for remote recipients, `contacts` has the address books, `screening` the quarantine, `moves` the moves of
+//! accounts. A command runs inside a savepoint, which is rolled back when the command is refused. So a refused
+//! command changes nothing.
 
 mod account;
 mod admission;
@@ -24,6 +25,7 @@ pub mod fuzz;
 mod harness;
 pub mod keys;
 mod level;
+mod moves;
 mod queue;
 mod reachability;
 mod recent;
@@ -52,6 +54,7 @@ pub use crate::{
 };
 use crate::{
     counter_jump::Jump,
+    moves::gate::Gate,
     tx::{ReadView, Tx},
 };
 
@@ -90,19 +93,35 @@ pub fn apply(view: &dyn Read, space: Space, proposal: &Proposal) -> Result<Appli
     let mut tx = Tx::new(view, space);
     let mut memory = requests::Memory::open(&tx, proposal.stamp)?;
     let mut replies = Vec::with_capacity(proposal.requests.len());
+    let mut gate = Gate::open(&tx.view())?;
     for request in &proposal.requests {
-        replies.push(apply_request(&mut tx, &mut memory, request)?);
+        replies.push(apply_request(&mut tx, &mut memory, &mut gate, request)?);
     }
+    gate.close(&mut tx)?;
     let recalled = memory.recalled();
     memory.close(&mut tx, proposal.requests.len())?;
     let (batch, touched) = tx.finish();
     Ok(Applied { batch, replies, touched, recalled })
 }
 
-fn apply_request(tx: &mut Tx<'_>, memory: &mut requests::Memory, request: &Execute) -> Result<Vec<Reply>, EngineError> {
+fn apply_request(
+    tx: &mut Tx<'_>,
+    memory: &mut requests::Memory,
+    gate: &mut Gate,
+    request: &Execute,
+) -> Result<Vec<Reply>, EngineError> {
     if let Some(replies) = memory.recall(tx, request)? {
         return Ok(replies);
     }
+    let clock = memory.clock();
+    let (replies, is_applied) = gate.pass(tx, request, |tx| apply_commands(tx, clock, request))?;
+    if is_applied {
+        memory.remember(tx, request, &replies);
+    }
+    Ok(replies)
+}
+
+fn apply_commands(tx: &mut Tx<'_>, clock: UnixMillis, request: &Execute) -> Result<Vec<Reply>, EngineError> {
     let mut replies = Vec::with_capacity(request.commands.len());
     for command in &request.commands {
         replies.push(if request.group != tx.view().space().group {
@@ -110,10 +129,9 @@ fn apply_request(tx: &mut Tx<'_>, memory: &mut requests::Memory, request: &Execu
         } else if requires_previous_success(command) && !replies.iter().all(is_done) {
             Reply::Account(AccountReply::Refused(AccountRefusal::NotSent))
         } else {
-            apply_command(tx, memory.clock(), command)?
+            apply_command(tx, clock, command)?
         });
     }
-    memory.remember(tx, request, &replies);
     Ok(replies)
 }
 
@@ -150,6 +168,7 @@ fn run_command(tx: &mut Tx<'_>, clock: UnixMillis, command: &Command) -> Result<
         }
         Command::Screening(command) if !in_directory => Reply::Screening(screening::apply(tx, clock, command)?),
         Command::Deleted(command) => deleted::apply(tx, clock, command)?,
+        Command::Move(command) => moves::apply(tx, clock, command)?,
         Command::Directory(_)
         | Command::Screening(_)
         | Command::Contacts(..)
@@ -226,6 +245,9 @@ pub fn stalled_copies(
 /// [`EngineError`].
 pub fn answer(view: &dyn Read, space: Space, query: &Query) -> Result<Answer, EngineError> {
     let view = &ReadView::new(view, space);
+    if let Some(answer) = moves::gate::intercept(view, query)? {
+        return Ok(answer);
+    }
     let in_directory = space.group == GroupId::DIRECTORY;
     Ok(match query {
         Query::Directory(query) if in_directory => Answer::Directory(directory::answer(view, query)?),
@@ -241,6 +263,7 @@ pub fn answer(view: &dyn Read, space: Space, query: &Query) -> Result<Answer, En
         }
         Query::Screening(query) if !in_directory => Answer::Screening(screening::answer(view, query)?),
         Query::Deleted(query) => deleted::answer(view, query)?,
+        Query::Move(query) => moves::answer(view, query)?,
         Query::Screening(_)
         | Query::Directory(_)
         | Query::Account(..)

@@ -3,6 +3,8 @@
 //! This runs offline on the only copy of the state, so it needs no log commands. Each step is one batch of bounded size.
 //! Nothing is durable until the caller flushes the store; after an interruption it begins again with the restored rows.
 
+mod moves;
+
 use std::ops::ControlFlow;
 
 use securanet_kv::{Direction, Durability, KeyRange, KeyValue};
@@ -15,6 +17,7 @@ use securanet_model::{
     request::Recover,
 };
 
+pub use self::moves::repair_moves;
 pub use crate::queue::outbound::restore::Stopped;
 use crate::{
     EngineError, account, apply_command,
@@ -81,6 +84,7 @@ pub fn renew(state: &dyn KeyValue, renewal: &Renewal) -> Result<Renewed, EngineE
         step(state, group, |tx| level::raise(tx, Level::NEWEST))?;
     }
     step(state, GroupId::DIRECTORY, |tx| renew_directory(tx, cluster, renewal))?;
+    repair_moves(state, shards, renewal.now)?;
     let mut renewed = Renewed::default();
     // Before the counters jump: such an account may have had mail that the backup lacks.
     provision_accounts(state, renewal.now, &mut renewed)?;

@@ -196,6 +196,16 @@ impl<'a> Tx<'a> {
         self.cleared.push(range);
     }
 
+    /// The keys that were set or removed one by one, ascending.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.overlay.keys().map(Vec::as_slice)
+    }
+
+    /// The ranges that were removed.
+    pub(crate) fn cleared_ranges(&self) -> &[KeyRange] {
+        &self.cleared
+    }
+
     /// Notifies the watches of a topic after the entry is applied.
     pub(crate) fn touch(&mut self, topic: Topic) {
         if self.touched.insert(topic) && self.savepoints_open > 0 {

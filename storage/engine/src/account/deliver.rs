@@ -6,21 +6,23 @@
 
 use securanet_model::{
     Flags, MailboxId, MailboxName, UnixMillis,
+    account::{AccountRef, AccountRefusal},
     delivery::{Deliver, DeliverTo, Delivered, QuotaRule},
     level::Level,
     screening::JUNK_FOLDER,
 };
 
 use super::{
-    change::{Change, Step, Stop},
+    change::{Change, Step, Stop, row_of},
     duplicates,
     emails::{self, Incoming},
     instances::Mailbox,
     junk,
     mailboxes::INBOX,
     names,
+    tables::AccountKeys,
 };
-use crate::{EngineError, level, tx::Tx};
+use crate::{EngineError, level, moves::gate, tx::Tx};
 
 /// Delivers to each recipient; the outcomes are in their order.
 pub(super) fn deliver(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver) -> Result<Vec<Delivered>, EngineError> {
@@ -39,11 +41,19 @@ pub(super) fn deliver(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver) -> 
             Err(Stop::Engine(error)) => return Err(error),
         }
     }
+    gate::redirect(tx, stamp, deliver, &mut outcomes)?;
     Ok(outcomes)
 }
 
 fn deliver_to(tx: &mut Tx<'_>, stamp: UnixMillis, deliver: &Deliver, to: &DeliverTo) -> Step<Delivered> {
-    let mut change = Change::open(tx, stamp, to.account)?;
+    let row = match row_of(&tx.view(), to.account) {
+        Err(Stop::Refused(AccountRefusal::WrongEpoch(epoch))) if gate::has_arrived(&tx.view(), to.account.id)? => {
+            row_of(&tx.view(), AccountRef { epoch, ..to.account })?
+        }
+        row => row?,
+    };
+    let keys = AccountKeys::new(tx.view().space(), to.account.id);
+    let mut change = Change::begin(tx, stamp, keys, row);
     if let Some(key) = &to.duplicate_key {
         if duplicates::is_duplicate(&change.tx.view(), change.keys, stamp, key)? {
             duplicates::count(change.tx)?;

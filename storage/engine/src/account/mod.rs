@@ -36,6 +36,7 @@ mod junk;
 mod keywords;
 mod mailboxes;
 mod maildrop;
+pub(crate) mod moving;
 mod names;
 mod provision;
 mod query;
@@ -55,6 +56,8 @@ use securanet_model::{
     request::{DomainUsage, Totals},
 };
 
+#[cfg(test)]
+pub(crate) use self::tables::OF_ONE_ACCOUNT;
 pub(crate) use self::{
     change::Stop,
     copies::stalled as stalled_copies,

@@ -49,7 +49,7 @@ use securanet_model::{AccountId, EmailId, KeyedHash, MailboxId, MailboxName, Mod
 use crate::keys::{Key, Space, Table};
 
 /// The tables whose keys begin with the account. Their rows are deleted with it.
-pub(super) const OF_ONE_ACCOUNT: [Table; 20] = [
+pub(crate) const OF_ONE_ACCOUNT: [Table; 20] = [
     Table::AccountState,
     Table::Mailbox,
     Table::MailboxCounters,

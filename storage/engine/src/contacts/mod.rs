@@ -148,6 +148,12 @@ fn changes(view: &ReadView<'_>, keys: Keys, book: &str, after: u64) -> Step<Book
     Ok(BookAnswer::Changes { book: row.book, changes, has_more: size_bytes >= PAGE_SIZE_BYTES_MAX })
 }
 
+/// What the cards of an account use of its quota.
+pub(crate) fn size_bytes(view: &ReadView<'_>, account: AccountId) -> Result<u64, EngineError> {
+    let totals: Option<Totals> = view.get_record(&Keys::new(view.space(), Some(account)).of(Kind::Totals))?;
+    Ok(totals.map_or(0, |totals| totals.size_bytes))
+}
+
 /// The text of an account's card in [`DETAILS_BOOK`].
 pub(crate) fn details(view: &ReadView<'_>, account: AccountId) -> Result<Option<String>, EngineError> {
     let keys = Keys::new(view.space(), None);

@@ -3,10 +3,11 @@
 use securanet_kv::Read;
 use securanet_model::{
     Address, Command, DomainName, Execute, GroupId, RecipientAddress, ReversePath, TenantId, UnixMillis,
-    account::{AccountRef, AccountRefusal},
+    account::{AccountCommand, AccountRef, AccountRefusal},
     content::{NewMessage, Sealed},
     delivery::{Deliver, DeliverTo, DeliveryKey, FanOut, FanOutTarget, QueueCommand, QuotaRule},
     directory::{Alias, DirectoryCommand, List, Quota},
+    moves::{Cursor, MoveCommand, TargetStep, Ticket, Transfer},
     outbound::{
         Acceptance, Action, Attempt, EnvelopeOptions, Notice, Notify, Origin, Outbound, OutboundCommand,
         OutboundRecipient, Outcome, RecipientId, Schedule, Settlement, WorkerId,
@@ -14,7 +15,10 @@ use securanet_model::{
 };
 
 use super::*;
-use crate::harness::{Group, Noise};
+use crate::{
+    harness::{Group, Noise},
+    keys::Table,
+};
 
 fn message() -> NewMessage {
     NewMessage {
@@ -68,6 +72,37 @@ fn shard_commands() -> Vec<Command> {
     ]
 }
 
+/// Account 1 leaves shard 1, and account 2 enters it.
+fn move_commands() -> Vec<Command> {
+    let (here, there) = (GroupId::new(1), GroupId::new(2));
+    let ticket = Ticket { id: 1, account: AccountId::new(1), source: here, target: there };
+    let epoch = securanet_model::Epoch::new(1);
+    let entering = Ticket { id: 2, account: AccountId::new(2), source: there, target: here };
+    let entering = Transfer { ticket: entering, epoch, attempt: 1 };
+    let key = |table: Table| [&[table as u8][..], &2_u64.to_be_bytes(), &1_u64.to_be_bytes()].concat();
+    let page = securanet_model::moves::Page {
+        sequence: 0,
+        version: 0,
+        next: Cursor::Notes(0),
+        cleared: vec![(key(Table::ChangeLog), key(Table::ChangeLog))],
+        rows: vec![(key(Table::EmailBlobs), Some(vec![1, 0])), (key(Table::Email), None)],
+        blobs: Vec::new(),
+    };
+    let domain = securanet_model::DomainId::new(1);
+    let provision = AccountCommand::Provision { tenant: TenantId::new(1), domain, quota: Quota::default() };
+    let deliver = Deliver { key: None, message: message(), to: vec![recipient(1)], quota: QuotaRule::Admitted };
+    vec![
+        Command::Account(recipient(1).account, provision),
+        Command::Move(MoveCommand::Begin(ticket)),
+        Command::Deliver(deliver.clone()),
+        Command::Move(MoveCommand::Target(entering, TargetStep::Open)),
+        Command::Move(MoveCommand::Target(entering, TargetStep::Import(Box::new(page)))),
+        Command::Move(MoveCommand::Supersede(ticket, epoch)),
+        Command::Move(MoveCommand::Target(entering, TargetStep::Discard)),
+        Command::Deliver(deliver),
+    ]
+}
+
 fn outbound_commands() -> Vec<Command> {
     let to = |text: &str| OutboundRecipient {
         address: RecipientAddress::parse(text).unwrap(),
@@ -118,9 +153,9 @@ fn outbound_commands() -> Vec<Command> {
 }
 
 /// The commands of each kind, with their group.
-fn logs() -> [(u32, Vec<Command>); 4] {
+fn logs() -> [(u32, Vec<Command>); 5] {
     let placements = crate::frozen::placement::commands();
-    [(0, directory_commands()), (1, shard_commands()), (1, outbound_commands()), (0, placements)]
+    [(0, directory_commands()), (1, shard_commands()), (1, outbound_commands()), (1, move_commands()), (0, placements)]
 }
 
 #[test]

@@ -107,7 +107,11 @@ pub(crate) fn purge(tx: &mut Tx<'_>, stamp: UnixMillis, account: AccountId) -> R
 }
 
 /// Deletes the references to blobs of one step of emails. Returns the first email that is left.
-fn release_blobs(tx: &mut Tx<'_>, keys: AccountKeys, first: EmailId) -> Result<Option<EmailId>, EngineError> {
+pub(in super::super) fn release_blobs(
+    tx: &mut Tx<'_>,
+    keys: AccountKeys,
+    first: EmailId,
+) -> Result<Option<EmailId>, EngineError> {
     let end = keys.table(Table::EmailBlobs).range().end;
     let rest = KeyRange { start: keys.email(Table::EmailBlobs, first).into(), end };
     let mut step = Vec::new();

@@ -118,7 +118,7 @@ impl World {
                 .zip(outcomes)
                 .filter_map(|(position, outcome)| match outcome {
                     Delivered::Refused(refusal) => Some((position, refusal)),
-                    Delivered::Stored { .. } | Delivered::Duplicate => None,
+                    Delivered::Stored { .. } | Delivered::Duplicate | Delivered::Redirected => None,
                 })
                 .collect(),
             DeliverReply::AlreadyApplied => Vec::new(),

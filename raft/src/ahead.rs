@@ -89,7 +89,7 @@ pub(crate) fn is_large(request: &Execute) -> bool {
 
 /// The blobs that a request names.
 pub(crate) fn named_by(request: &Execute) -> impl Iterator<Item = &BlobRef> {
-    request.commands.iter().flat_map(Command::messages).flat_map(|message| &message.blobs)
+    request.commands.iter().flat_map(Command::blobs)
 }
 
 /// The blobs that are to be sent ahead, and their size; none when it is small.

@@ -16,6 +16,7 @@ use securanet_model::{
     deleted::DeletedQuery,
     delivery::QueueQuery,
     directory::DirectoryQuery,
+    moves::MoveQuery,
     outbound::OutboundQuery,
     source::SourceQuery,
 };
@@ -119,6 +120,7 @@ fn reads_much(query: &Query) -> bool {
         Query::Deleted(query) => {
             !matches!(query, DeletedQuery::Retained | DeletedQuery::Retired(_) | DeletedQuery::RemovedAccount(_))
         }
+        Query::Move(query) => !matches!(query, MoveQuery::IsInDoubt | MoveQuery::One(_) | MoveQuery::Unfinished(_)),
         Query::Totals => false,
     }
 }

@@ -22,7 +22,6 @@ use openraft::{
 };
 use securanet_model::{
     BlobId, Reply,
-    content::NewMessage,
     record::{self, RecordError},
     request::Proposal,
 };
@@ -130,9 +129,8 @@ impl Proposed {
 #[must_use]
 pub(crate) fn blobs_named(proposal: &Proposal) -> Vec<BlobId> {
     let mut blobs = BTreeSet::new();
-    let mut take = |message: &NewMessage| blobs.extend(message.blobs.iter().map(|blob| blob.id));
     for command in proposal.requests.iter().flat_map(|request| &request.commands) {
-        command.messages().for_each(&mut take);
+        blobs.extend(command.blobs().map(|blob| blob.id));
     }
     blobs.into_iter().collect()
 }
@@ -213,7 +211,7 @@ mod tests {
     use securanet_model::{
         AccountId, Command, Epoch, Execute, Flags, GroupId, KeyedHash, MailboxId, RequestId, TenantId, UnixMillis,
         account::{AccountCommand, AccountRef, AppendMessage},
-        content::{BlobRef, Sealed},
+        content::{BlobRef, NewMessage, Sealed},
     };
 
     use super::*;

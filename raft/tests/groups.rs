@@ -6,6 +6,8 @@
 mod backup;
 #[path = "groups/deleted_mail.rs"]
 mod deleted_mail;
+#[path = "groups/moves.rs"]
+mod moves;
 #[path = "groups/replicas.rs"]
 mod replicas;
 mod support;

@@ -68,7 +68,7 @@ pub fn copy_result(reply: Option<&Reply>, place: usize) -> CopyResult {
     let unexpected = |what: String| CopyResult::Failed(StoreError::Internal(what));
     match reply {
         Some(Reply::Deliver(DeliverReply::Outcomes(outcomes))) => match outcomes.get(place) {
-            Some(Delivered::Stored { .. }) => CopyResult::Stored { duplicate: false },
+            Some(Delivered::Stored { .. } | Delivered::Redirected) => CopyResult::Stored { duplicate: false },
             Some(Delivered::Duplicate) => CopyResult::Stored { duplicate: true },
             Some(Delivered::Refused(AccountRefusal::OverQuota)) => CopyResult::OverQuota,
             Some(Delivered::Refused(AccountRefusal::NoAccount | AccountRefusal::WrongEpoch(_))) => {

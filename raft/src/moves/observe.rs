@@ -1,0 +1,42 @@
+//! Makes the steps of moves visible: in the log, in metrics, and to tests with real processes.
+//!
+//! In debug builds, `SECURANET_MOVE_STEP=abort:STEP` ends the process after each step of that name, and `pause:STEP`
+//! stops the move there for as long as this node leads the source. The names are `begin`, `import`, `freeze`,
+//! `import-frozen`, `release`, `activate`, `update`, `confirm`, `delete`, `thaw`, `abort`, `discard` and `supersede`.
+
+use metrics::{counter, describe_counter};
+use securanet_model::moves::Ticket;
+
+const STEPS: &str = "securanet_account_move_steps_total";
+const BYTES: &str = "securanet_account_move_bytes_total";
+
+/// Registers the help texts.
+pub(crate) fn describe() {
+    describe_counter!(STEPS, "steps of account moves that this node has driven; `confirm` completes a move");
+    describe_counter!(BYTES, "bytes of rows and content that this node has moved to other shards");
+}
+
+pub(super) fn copied(bytes: u64) {
+    counter!(BYTES).increment(bytes);
+}
+
+/// Called after a step was committed.
+pub(super) async fn step(ticket: Ticket, name: &'static str) {
+    counter!(STEPS, "step" => name).increment(1);
+    tracing::debug!(
+        id = ticket.id, account = %ticket.account, source = %ticket.source, to = %ticket.target, step = name,
+        "account move step committed"
+    );
+    if !cfg!(debug_assertions) {
+        return;
+    }
+    let Ok(setting) = std::env::var("SECURANET_MOVE_STEP") else { return };
+    match setting.split_once(':') {
+        Some(("abort", step)) if step == name => std::process::abort(),
+        Some(("pause", step)) if step == name => {
+            tracing::warn!(step = name, "account move paused by SECURANET_MOVE_STEP");
+            std::future::pending::<()>().await;
+        }
+        _ => {}
+    }
+}

@@ -73,7 +73,10 @@ impl Group {
                     ..*request
                 };
                 let _turn = self.turns.acquire().await.map_err(|_| self.stopped())?;
-                self.propose(request, DELIVERY_ROWS_MAX).await?;
+                let (replies, _) = self.propose(request, DELIVERY_ROWS_MAX).await?;
+                if matches!(replies[..], [securanet_model::Reply::Move(_)]) {
+                    return Err(StoreError::Unavailable("an account of the delivery is being moved".to_owned()));
+                }
             }
             let unknown = (deliver.to.len() - known.len()) as u64;
             *rows.get_or_insert(0) += REPEAT_ROWS * known.len() as u64 + rows_each * unknown;

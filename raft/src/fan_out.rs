@@ -265,7 +265,7 @@ fn outcome(deliver: &Deliver, reply: Reply) -> Result<Vec<(u32, AccountRefusal)>
         DeliverReply::Outcomes(outcomes) if outcomes.len() == deliver.to.len() => {
             let refused = (0..).zip(outcomes).filter_map(|(position, delivered)| match delivered {
                 Delivered::Refused(refusal) => Some((position, refusal)),
-                Delivered::Stored { .. } | Delivered::Duplicate => None,
+                Delivered::Stored { .. } | Delivered::Duplicate | Delivered::Redirected => None,
             });
             Ok(refused.collect())
         }

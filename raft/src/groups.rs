@@ -4,6 +4,7 @@ mod backup;
 mod following;
 mod lifecycle;
 mod links;
+mod moves;
 mod references;
 mod reports;
 
@@ -110,6 +111,7 @@ impl Groups {
             gate,
             levels: Arc::default(),
             routes: Routes::new(suspect),
+            moves: crate::moves::Options::default(),
         };
         let inner = Inner {
             router: Arc::new(router),

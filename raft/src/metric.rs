@@ -51,6 +51,7 @@ const LEASES_FENCED: &str = "securanet_group_leases_fenced_total";
 /// Registers the help texts; called once, after the recorder is installed and before groups are opened (they keep
 /// handles).
 pub fn describe() {
+    crate::moves::describe();
     describe_histogram!(COMMIT_SECONDS, "time from the proposal of requests until they are applied");
     describe_histogram!(COMMIT_REQUESTS, "requests that shared a log entry");
     describe_histogram!(LOG_SYNC_SECONDS, "time to write and sync the log of all groups once");

@@ -319,7 +319,11 @@ impl OnDisk {
         for command in self.commands(stores, consent)? {
             let request = RequestId::new(runtime::fresh_id());
             let deadline = stamp.plus_millis(DEADLINE_MILLIS);
-            let request = Execute { group, request, deadline, commands: vec![self.at_level(command, stamp)] };
+            // A shard may have lost steps of moves: it serves no account until it is compared with the directory.
+            let is_in_doubt = self.level >= Level::MOVES && matches!(command, Recover::Queues { .. });
+            let mut commands = vec![self.at_level(command, stamp)];
+            commands.extend(is_in_doubt.then_some(Command::Move(securanet_model::moves::MoveCommand::Doubt)));
+            let request = Execute { group, request, deadline, commands };
             let proposal = Proposal { stamp, requests: vec![request] };
             let record = record::encode(&proposal).into();
             append(EntryPayload::Normal(Proposed::new(proposal, record)));

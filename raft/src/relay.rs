@@ -43,12 +43,12 @@ impl Router {
     }
 
     /// Commits a request, wherever its group is.
-    pub(crate) async fn execute(&self, request: Execute) -> Outcome {
-        if let Some(outcome) = self.execute_if_serving(&request).await {
+    pub(crate) async fn execute_once(&self, request: &Execute) -> Outcome {
+        if let Some(outcome) = self.execute_if_serving(request).await {
             return outcome;
         }
         // Boxed, so that the usual request does not carry its state.
-        Box::pin(self.execute_elsewhere(&request)).await
+        Box::pin(self.execute_elsewhere(request)).await
     }
 
     /// None if no replica serves here, or if it is deleted meanwhile.
@@ -119,7 +119,7 @@ impl Router {
     }
 
     /// Answers a query, wherever its group is.
-    pub(crate) async fn query(&self, id: GroupId, query: Query, freshness: Freshness) -> Answered {
+    pub(crate) async fn query_once(&self, id: GroupId, query: Query, freshness: Freshness) -> Answered {
         if let Some(group) = self.serving(id) {
             let catching_up = pin!(group.catch_up(freshness));
             match group.serve(catching_up).await {

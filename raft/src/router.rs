@@ -44,6 +44,7 @@ pub(crate) struct Router {
     pub(crate) gate: Arc<Gate>,
     pub(crate) levels: Arc<KnownLevels>,
     pub(crate) routes: Routes,
+    pub(crate) moves: crate::moves::Options,
 }
 
 impl Router {
@@ -161,8 +162,7 @@ impl Router {
     /// Leases the blobs of a request that are here; returns the others. A node that forwards a request leases them too:
     /// the leader fetches them from it.
     pub(crate) async fn lease_local_blobs(&self, request: &Execute) -> Result<Vec<BlobId>, StoreError> {
-        let messages = request.commands.iter().flat_map(Command::messages);
-        let named: Vec<BlobId> = messages.flat_map(|message| message.blobs.iter().map(|blob| blob.id)).collect();
+        let named: Vec<BlobId> = named_by(request).map(|blob| blob.id).collect();
         if named.is_empty() {
             return Ok(named);
         }

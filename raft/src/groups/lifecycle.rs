@@ -149,6 +149,7 @@ impl Inner {
         if id != GroupId::DIRECTORY {
             let wake = group.replica.effects().fan_out.clone();
             tasks.spawn(FanOut::new(id, self.router.clone(), &self.settings, wake, draining()).run());
+            tasks.spawn(crate::moves::run(id, self.router.clone(), self.settings.has_room.clone(), draining()));
             tasks.spawn(copies::finish(id, self.router.clone(), self.settings.clock.clone(), draining()));
         }
         self.group_tasks.lock().insert(id, tasks);

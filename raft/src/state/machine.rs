@@ -96,11 +96,12 @@ impl StateMachine {
         self.replica.rare_events().applied(recalled, replies.iter().flatten().filter(|reply| is_fenced(reply)).count());
         let raised = |reply: &Reply| if let Reply::Level(level) = reply { Some(*level) } else { None };
         let level = replies.iter().flatten().filter_map(raised).max();
+        let is_redirected = replies.iter().flatten().any(securanet_model::request::is_redirected);
         Ok(Change {
             batch,
             replies: Replies(replies),
             touched,
-            fan_out: fans_out(proposal),
+            fan_out: is_redirected || fans_out(proposal),
             level,
             ..Change::default()
         })

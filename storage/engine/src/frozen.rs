@@ -8,6 +8,7 @@ mod contacts;
 pub(crate) mod defence;
 mod deleted;
 mod lists;
+mod moves;
 mod nodes;
 mod outbound;
 pub(crate) mod placement;

@@ -15,6 +15,7 @@ use securanet_gateway::{
         delivery::{QueueCommand, QueueQuery},
         directory::{DirectoryCommand, DirectoryQuery, DirectoryRefusal, DirectoryReply},
         lifecycle::LifecycleCommand,
+        moves::{DirectoryStep, MoveCommand, MoveQuery},
         placement::PlacementCommand,
         policy::CLUSTER_PAUSED,
     },
@@ -63,7 +64,11 @@ fn senders_of_command(command: &Command) -> Senders<'_> {
             | DeletedCommand::PurgeAccount(_)
             | DeletedCommand::ForgetAccount(_) => Senders::Stores,
         },
-        Command::RaiseLevel(_) => Senders::Stores,
+        // The admin API of a gateway requests and cancels moves; the leader of the source sends their steps.
+        Command::Move(MoveCommand::Directory(DirectoryStep::Request { .. } | DirectoryStep::Cancel(_))) => {
+            Senders::Nodes
+        }
+        Command::Move(_) | Command::RaiseLevel(_) => Senders::Stores,
         Command::Recover(_) | Command::RecoverByClock(..) => Senders::NoNode,
     }
 }
@@ -141,7 +146,8 @@ const fn senders_of_query(query: &Query) -> Senders<'_> {
             QueueQuery::Depth | QueueQuery::Held { .. } => Senders::Nodes,
             QueueQuery::Pending { .. } => Senders::Stores,
         },
-        Query::Blobs { .. } | Query::BlobsReachable(_) => Senders::Stores,
+        Query::Move(MoveQuery::Page { .. }) | Query::Blobs { .. } | Query::BlobsReachable(_) => Senders::Stores,
+        Query::Move(_) => Senders::Nodes,
     }
 }
 

@@ -26,6 +26,7 @@ mod forwardings;
 mod grants;
 mod lifecycle;
 mod lists;
+pub(crate) mod moves;
 mod nodes;
 mod pages;
 mod placement;

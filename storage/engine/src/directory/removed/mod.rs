@@ -90,6 +90,27 @@ pub(super) fn remember(tx: &mut Tx<'_>, clock: UnixMillis, id: AccountId) -> Res
     Ok(())
 }
 
+/// The account as it was removed.
+pub(super) fn account(view: &ReadView<'_>, id: AccountId) -> Result<Option<Account>, EngineError> {
+    Ok(get(view, id)?.map(|row| row.head.account))
+}
+
+/// Records that an account has moved while it was removed. Returns whether it is a removed account.
+pub(super) fn relocate(
+    tx: &mut Tx<'_>,
+    id: AccountId,
+    group: securanet_model::GroupId,
+    epoch: securanet_model::Epoch,
+) -> Result<bool, EngineError> {
+    let Some(mut row) = get(&tx.view(), id)? else { return Ok(false) };
+    if row.head.account.epoch < epoch {
+        row.head.account.group = group;
+        row.head.account.epoch = epoch;
+        store(tx, &row);
+    }
+    Ok(true)
+}
+
 fn values(
     view: &ReadView<'_>,
     scope: Scope,

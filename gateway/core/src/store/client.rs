@@ -1,6 +1,7 @@
 //! Typed client for a [`Store`]: selects the group, creates the request ID and the deadline, retries, and checks the
 //! type of the reply.
 
+mod layout;
 mod typed;
 
 use std::{sync::Arc, time::Duration};
@@ -14,6 +15,7 @@ use securanet_model::{
     queries::TypedQuery,
 };
 
+use self::layout::LayoutCache;
 use crate::{
     clock,
     store::{Executed, Store, session_index::SessionIndex},
@@ -28,6 +30,7 @@ pub struct StoreClient {
     store: Arc<dyn Store>,
     /// The index that its session has seen.
     session_index: Option<Arc<SessionIndex>>,
+    layout: Arc<LayoutCache>,
 }
 
 /// Location and identity of an account.
@@ -51,14 +54,14 @@ impl StoreClient {
     /// Wraps a store.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, session_index: None }
+        Self { store, session_index: None, layout: Arc::default() }
     }
 
     /// A client for a session with one account. It reads its own writes and never goes back in time; any replica that
     /// is recent enough can answer, nearly always without asking another node.
     #[must_use]
     pub fn for_session(&self) -> Self {
-        Self { store: self.store.clone(), session_index: Some(Arc::default()) }
+        Self { store: self.store.clone(), session_index: Some(Arc::default()), layout: self.layout.clone() }
     }
 
     /// The next query about the session's account returns everything that was acknowledged before. Used when a mailbox

@@ -65,6 +65,11 @@ pub trait Store: Send + Sync + 'static {
     /// only increases and has no other meaning.
     fn watch(&self, topic: Topic) -> watch::Receiver<u64>;
 
+    /// Like [`Store::watch`], for a topic whose changes are in this group: only stores that have it are subscribed to.
+    fn watch_in(&self, _group: GroupId, topic: Topic) -> watch::Receiver<u64> {
+        self.watch(topic)
+    }
+
     /// Begins to store a message. `trace` (the Received field, with its CRLF) precedes the data; `size_hint_bytes` is
     /// the size that the client announced. Waits for free memory for a limited time ([`StoreError::Busy`]), and refuses
     /// on a full disk ([`StoreError::DiskFull`]).
@@ -99,6 +104,26 @@ pub trait Store: Send + Sync + 'static {
         self.put_for(origin, tenant, trace, size_hint_bytes)
     }
 
+    /// Begins to store a message for a request to this group: at a store that has the group if possible, and on disk only
+    /// at a site that its placement allows ([`StoreError::Unavailable`] if none is reachable). `origin` is that of
+    /// [`Store::put_for`]; `is_deferred` selects [`Store::put_deferred`].
+    #[allow(clippy::too_many_arguments, reason = "it combines the three other ways to put")]
+    fn put_in(
+        &self,
+        _group: GroupId,
+        origin: Option<&Origin>,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+        is_deferred: bool,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        match origin {
+            None => self.put(tenant, trace, size_hint_bytes),
+            Some(origin) if is_deferred => self.put_deferred(origin, tenant, trace, size_hint_bytes),
+            Some(origin) => self.put_for(origin, tenant, trace, size_hint_bytes),
+        }
+    }
+
     /// Opens a message for reading. It stays readable even if it is expunged.
     fn open(
         &self,
@@ -109,6 +134,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Opens the message of an item of the group's outbound queue that has not ended.
     fn open_outbound(&self, group: GroupId, item: u64) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>>;
+
+    /// This store without the forwarding of content and watches to other stores; none if it forwards neither.
+    fn without_forwarding(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
 
     /// Whether new mail is accepted at the moment; the reason if not (full disk, draining).
     fn accepting(&self) -> Result<(), StoreError>;

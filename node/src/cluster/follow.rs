@@ -1,4 +1,4 @@
-//! Keeps a gateway's list of stores up to date with the directory group.
+//! Keeps a gateway's list of stores and its layout up to date with the directory group.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,13 +13,15 @@ use securanet_gateway::{
     },
     store::{Store, client::StoreClient, remote::RemoteStore},
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{homes::Homes, node_list::NodeList};
 use crate::config::roles::Cluster;
 
 /// The directory group is read at least this often, in case a notification of a change was lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// Pause after the layout was not read.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Updates the gateway's view of the cluster.
 pub(crate) struct Follower {
@@ -54,21 +56,42 @@ impl Follower {
                 }
                 Err(error) => tracing::debug!(%error, "node list not read from the directory group"),
             }
-            self.update_layout(&client).await;
-            drop(timeout(REFRESH_INTERVAL, changes.changed()).await);
+            // Stores of older releases do not know the query.
+            let has_layout = self.has_layout();
+            let is_current = !has_layout || self.update_layout(&client).await;
+            let outdated = async {
+                sleep(RETRY_INTERVAL).await;
+                // The level may arrive after the change that has started the placements.
+                while is_current && self.has_layout() == has_layout {
+                    sleep(RETRY_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                _ = timeout(REFRESH_INTERVAL, changes.changed()) => {}
+                () = outdated => {}
+            }
         }
     }
 
-    async fn update_layout(&self, client: &StoreClient) {
-        // Stores of older releases do not know the query.
-        if self.store.level(GroupId::DIRECTORY) < Level::PLACEMENTS {
-            return;
-        }
+    fn has_layout(&self) -> bool {
+        self.store.level(GroupId::DIRECTORY) >= Level::PLACEMENTS
+    }
+
+    /// Returns whether the layout was read.
+    async fn update_layout(&self, client: &StoreClient) -> bool {
         match client.read_nearby(queries::layout(self.homes.layout_version())).await {
-            Ok(Some(layout)) => self.homes.set_layout(Some(Arc::new(layout))),
+            Ok(Some(layout)) => {
+                let layout = Arc::new(layout);
+                self.store.set_layout(layout.clone());
+                self.homes.set_layout(Some(layout));
+            }
             Ok(None) => {}
-            Err(error) => tracing::debug!(%error, "layout not read from the directory group"),
+            Err(error) => {
+                tracing::debug!(%error, "layout not read from the directory group");
+                return false;
+            }
         }
+        true
     }
 
     fn update(&self, nodes: &[Node]) {

@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use super::{
     node::{StoreNode, TryError, protocol_error},
@@ -113,7 +113,7 @@ async fn open_at(
     let (ranges, wanted) = mpsc::channel(1);
     let first = ranges.send(content::read_to_wire(&ReadStep::Open(source, head_bytes))).await;
     first.map_err(|_| TryError::Retry("request not sent".to_owned()))?;
-    let mut request = Request::new(ReceiverStream::new(wanted));
+    let mut request = node.request(ReceiverStream::new(wanted));
     if is_packed {
         packing::announce(request.metadata_mut());
     }

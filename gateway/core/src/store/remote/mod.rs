@@ -6,6 +6,7 @@
 //! module holds no state that cannot be recovered from a store.
 
 mod content;
+mod holders;
 mod node;
 mod routing;
 mod sink;
@@ -21,6 +22,7 @@ use securanet_model::{
     account::AccountRef,
     level::{Level, Levels},
     limits,
+    placement::Layout,
     request::Topic,
 };
 use securanet_wire::{
@@ -39,6 +41,7 @@ use tonic::Request;
 
 use self::{
     content::RemoteContent,
+    holders::Holders,
     node::{StoreNode, TryError, protocol_error, until},
     routing::Stores,
     topics::Topics,
@@ -57,6 +60,13 @@ const CLOCK_LOOK: Duration = Duration::from_millis(500);
 const CLOCK_STEP: Duration = Duration::from_secs(2);
 /// Topics without watchers are removed at this interval, in ticks.
 const SWEEP_TICKS: u32 = 30;
+/// Watchers of a shard without a connected store are notified at this interval, in ticks.
+const UNSERVED_TICKS: u32 = 5;
+
+/// The metadata of a stream with which a store forwards content or watches. The receiver does not forward it again.
+pub const FORWARDED_KEY: &str = "securanet-forwarded";
+/// The metadata of a new message that has the number of its group, see [`Store::put_in`].
+pub const GROUP_KEY: &str = "securanet-group";
 
 /// The metadata of a watch stream that has the gateway's profile. Stores of earlier releases ignore it.
 pub const PROFILE_KEY: &str = "securanet-profile-bin";
@@ -81,12 +91,37 @@ impl RemoteStore {
         link: &Link,
         addresses: &[String],
     ) -> Result<(Arc<Self>, impl Future<Output = ()> + Send + use<>), LinkError> {
-        let stores = Arc::<Stores>::default();
+        let (store, connections) = Self::without_stores(link, false);
+        store.set_stores(addresses)?;
+        Ok((store, connections))
+    }
+
+    /// Like [`Self::new`], for a store that forwards to others: it uses only those that have the group, and has none
+    /// before [`Self::set_stores`].
+    pub fn forwarding(link: &Link) -> (Arc<Self>, impl Future<Output = ()> + Send + use<>) {
+        Self::without_stores(link, true)
+    }
+
+    fn without_stores(link: &Link, is_forwarding: bool) -> (Arc<Self>, impl Future<Output = ()> + Send + use<>) {
+        let stores = Arc::new(Stores::new(is_forwarding));
         let topics = Arc::new(Topics::new());
         let uploads = Uploads::new(stores.clone());
         let store = Arc::new(Self { link: link.clone(), stores: stores.clone(), topics: topics.clone(), uploads });
-        store.set_stores(addresses)?;
-        Ok((store, maintain_connections(stores, topics)))
+        (store, maintain_connections(stores, topics))
+    }
+
+    /// Sets the stores of each shard, which get its requests, content and subscriptions. With an outdated layout requests
+    /// and content are forwarded, but watchers depend on the next one.
+    pub fn set_layout(&self, layout: Arc<Layout>) {
+        let holders = Holders::new(layout);
+        self.stores.set_holders(holders.clone());
+        self.topics.set_holders(holders);
+    }
+
+    /// Whether a store is known to accept a message for this group at the moment.
+    #[must_use]
+    pub fn accepts_for(&self, group: GroupId) -> bool {
+        !self.stores.receivers(Some(group)).is_empty()
     }
 
     /// Replaces the list of stores. Connections to known stores are kept. Removed stores get no more requests.
@@ -94,7 +129,8 @@ impl RemoteStore {
     /// # Errors
     /// [`LinkError::Address`]; then nothing is changed.
     pub fn set_stores(&self, addresses: &[String]) -> Result<(), LinkError> {
-        self.stores.set(addresses, |address| StoreNode::new(&self.link, address).map(Arc::new))
+        self.stores
+            .set(addresses, |address| StoreNode::new(&self.link, address, self.stores.is_forwarding).map(Arc::new))
     }
 
     /// Sets the description of this gateway that the stores get with each connection. Call it before the connections are
@@ -145,6 +181,9 @@ async fn maintain_connections(stores: Arc<Stores>, topics: Arc<Topics>) {
         }
         topics.tick();
         count = count.wrapping_add(1);
+        if count.is_multiple_of(UNSERVED_TICKS) {
+            topics.notify_unserved();
+        }
         if count.is_multiple_of(SWEEP_TICKS) {
             topics.sweep();
         }
@@ -250,6 +289,10 @@ impl Store for RemoteStore {
         self.topics.watch(topic)
     }
 
+    fn watch_in(&self, group: GroupId, topic: Topic) -> watch::Receiver<u64> {
+        self.topics.watch_in(Some(group), topic)
+    }
+
     fn put(
         &self,
         tenant: TenantId,
@@ -281,6 +324,22 @@ impl Store for RemoteStore {
         Box::pin(self.uploads.put_deferred(PutStep::Begin { tenant, trace, size_hint_bytes, origin }))
     }
 
+    fn put_in(
+        &self,
+        group: GroupId,
+        origin: Option<&Origin>,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+        is_deferred: bool,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        // The store checks the placement, so the layout here may be outdated.
+        let uploads = self.uploads.of(group);
+        let origin = origin.map(|origin| origin.as_str().to_owned());
+        let begin = PutStep::Begin { tenant, trace, size_hint_bytes, origin };
+        Box::pin(async move { if is_deferred { uploads.put_deferred(begin).await } else { uploads.put(begin).await } })
+    }
+
     fn open(
         &self,
         group: GroupId,
@@ -309,8 +368,13 @@ impl Store for RemoteStore {
     }
 
     fn levels(&self) -> Arc<Levels> {
-        let mut known = Levels::default();
+        let mut known = Levels::clone(&self.stores.implied_levels());
         self.stores.nodes().iter().filter_map(|node| node.levels()).for_each(|levels| known.merge(&levels));
         Arc::new(known)
+    }
+
+    fn level(&self, group: GroupId) -> Level {
+        let reported = self.stores.nodes().into_iter().filter_map(|node| node.levels());
+        reported.fold(self.stores.implied_levels().of(group), |level, levels| level.max(levels.of(group)))
     }
 }

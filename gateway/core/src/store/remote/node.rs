@@ -20,8 +20,9 @@ use securanet_wire::{
     proto::store_client::StoreClient,
 };
 use tokio::{sync::watch, time::Instant};
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Request, Status, metadata::MetadataValue, transport::Channel};
 
+use super::FORWARDED_KEY;
 use crate::metric;
 
 /// How long a status report of a store is valid.
@@ -45,6 +46,8 @@ pub(crate) struct StoreNode {
     levels: Mutex<Option<Arc<Levels>>>,
     /// Whether its current watch stream has announced that it accepts packed frames.
     accepts_packed: AtomicBool,
+    /// Whether this process is a store that forwards to it. The metrics of gateways do not cover that.
+    is_forwarded_to: bool,
 }
 
 /// Why an attempt at one store failed.
@@ -61,8 +64,10 @@ pub(crate) enum TryError {
 }
 
 impl StoreNode {
-    pub(crate) fn new(link: &Link, address: &str) -> Result<Self, LinkError> {
-        metric::store_reachable(address, false);
+    pub(crate) fn new(link: &Link, address: &str, is_forwarded_to: bool) -> Result<Self, LinkError> {
+        if !is_forwarded_to {
+            metric::store_reachable(address, false);
+        }
         Ok(Self {
             address: address.to_owned(),
             requests: link.connect(address, &ExpectedPeer::Anyone, Pings::Always)?,
@@ -72,7 +77,24 @@ impl StoreNode {
             slow: Mutex::new(None),
             levels: Mutex::new(None),
             accepts_packed: AtomicBool::new(false),
+            is_forwarded_to,
         })
+    }
+
+    /// A request for content or watches; that of a store is marked, so that it is not forwarded again.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self.is_forwarded_to {
+            request.metadata_mut().insert(FORWARDED_KEY, MetadataValue::from_static("1"));
+        }
+        request
+    }
+
+    /// Counts a failed attempt.
+    pub(crate) fn count_miss(&self) {
+        if !self.is_forwarded_to {
+            metric::store_missed(&self.address);
+        }
     }
 
     /// Its address in the node's configuration.
@@ -98,7 +120,7 @@ impl StoreNode {
     /// Records that it refused a message. Unless the message is the reason, other stores are preferred for a while.
     pub(crate) fn record_refusal(&self, why: &StoreError) {
         if is_store_specific(why) {
-            metric::store_missed(&self.address);
+            self.count_miss();
             self.mark_slow();
         }
     }
@@ -130,7 +152,7 @@ impl StoreNode {
         if !reachable {
             *self.status.lock() = None;
         }
-        if self.reachable.send_replace(reachable) != reachable {
+        if self.reachable.send_replace(reachable) != reachable && !self.is_forwarded_to {
             metric::store_reachable(&self.address, reachable);
         }
     }
@@ -172,7 +194,9 @@ impl StoreNode {
 
 impl Drop for StoreNode {
     fn drop(&mut self) {
-        metric::store_gone(&self.address);
+        if !self.is_forwarded_to {
+            metric::store_gone(&self.address);
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Routes a request to the stores: their order, retries and timeouts.
 //!
-//! Stores in the gateway's own site come first, and among them the one that last answered for the group: any store
+//! Stores that have the group come first; the others would forward, and a store's own client does not use them.
+//!
+//! Then stores in the gateway's own site come first, and among them the one that last answered for the group: any store
 //! accepts a request and forwards it to the leader. If a store names the leader, that one is tried next. If a store has
 //! not answered within 700 ms, the next one is tried in parallel: a request committed twice with the same ID is applied
 //! once, and queries are harmless. A store that was slower than another is tried last for some seconds. After all
@@ -16,14 +18,16 @@ use std::{
 
 use futures::{StreamExt, future::select_all, stream::FuturesUnordered};
 use parking_lot::{Mutex, RwLock};
-use securanet_model::{GroupId, StoreError};
+use securanet_model::{GroupId, StoreError, level::Levels};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
 };
 
-use super::node::{StoreNode, TryError};
-use crate::metric;
+use super::{
+    holders::{Holders, Holding},
+    node::{StoreNode, TryError},
+};
 
 /// After this time the next store is tried in parallel.
 const TRY: Duration = Duration::from_millis(700);
@@ -40,6 +44,8 @@ pub(crate) struct Stores {
     changes: watch::Sender<u64>,
     /// What each watch stream tells its store about this gateway.
     pub(super) profile: std::sync::OnceLock<Vec<u8>>,
+    /// Whether this process is a store, which forwards to the others.
+    pub(super) is_forwarding: bool,
 }
 
 #[derive(Default)]
@@ -49,6 +55,9 @@ struct State {
     nodes: Vec<Option<Arc<StoreNode>>>,
     /// The names of the stores in this gateway's site.
     near: BTreeSet<String>,
+    holders: Holders,
+    /// The levels that the layout implies.
+    levels: Arc<Levels>,
 }
 
 /// Progress of one request.
@@ -69,6 +78,42 @@ struct Round {
 }
 
 impl Stores {
+    pub(crate) fn new(is_forwarding: bool) -> Self {
+        Self { is_forwarding, ..Self::default() }
+    }
+
+    /// Sets the stores of each shard.
+    pub(crate) fn set_holders(&self, holders: Holders) {
+        let levels = Arc::new(holders.levels());
+        let mut state = self.state.write();
+        (state.holders, state.levels) = (holders, levels);
+    }
+
+    /// The levels that the layout implies.
+    pub(crate) fn implied_levels(&self) -> Arc<Levels> {
+        self.state.read().levels.clone()
+    }
+
+    fn has(&self, node: &StoreNode, group: GroupId) -> bool {
+        self.state.read().holders.holding(group, |name| node.is(name)) != Holding::Nothing
+    }
+
+    /// The stores to try for a new message, in order of preference.
+    pub(crate) fn receivers(&self, group: Option<GroupId>) -> Vec<Arc<StoreNode>> {
+        let sorted = self.sorted(group, None).into_iter().map(|(_, node)| node);
+        let mut nodes: Vec<_> = sorted.filter(|node| node.accepting().is_ok()).collect();
+        if let Some(group) = group {
+            let holders = nodes.iter().take_while(|node| self.has(node, group)).count();
+            if self.is_forwarding {
+                nodes.truncate(holders);
+            } else if self.state.read().holders.is_restricted(group) {
+                // The others can only forward it to the same stores. One of them may reach those that this node does not.
+                nodes.truncate(holders.max(1));
+            }
+        }
+        nodes
+    }
+
     /// Replaces the list of stores; `make` creates new ones.
     pub(crate) fn set<E>(
         &self,
@@ -134,21 +179,23 @@ impl Stores {
 
     /// All stores in order of preference.
     pub(crate) fn nodes(&self) -> Vec<Arc<StoreNode>> {
-        self.sorted(None).into_iter().map(|(_, node)| node).collect()
+        self.sorted(None, None).into_iter().map(|(_, node)| node).collect()
     }
 
     /// The reachable stores in order of preference.
     pub(crate) fn order(&self, group: GroupId) -> Vec<usize> {
         let last = self.leaders.lock().get(&group).copied();
-        self.sorted(last).into_iter().filter(|(_, node)| node.is_reachable()).map(|(at, _)| at).collect()
+        let is_usable = |node: &StoreNode| node.is_reachable() && (!self.is_forwarding || self.has(node, group));
+        self.sorted(Some(group), last).into_iter().filter(|(_, node)| is_usable(node)).map(|(at, _)| at).collect()
     }
 
-    fn sorted(&self, last: Option<usize>) -> Vec<(usize, Arc<StoreNode>)> {
+    fn sorted(&self, group: Option<GroupId>, last: Option<usize>) -> Vec<(usize, Arc<StoreNode>)> {
         let state = self.state.read();
         let there = state.nodes.iter().enumerate().filter_map(|(at, node)| Some((at, node.clone()?)));
         let mut nodes: Vec<_> = there.collect();
         nodes.sort_by_cached_key(|(at, node)| {
-            (!node.is_responsive(), !node.is_one_of(&state.near), Some(*at) != last, *at)
+            let holding = group.map(|group| state.holders.holding(group, |name| node.is(name)));
+            (holding, !node.is_responsive(), !node.is_one_of(&state.near), Some(*at) != last, *at)
         });
         nodes
     }
@@ -186,13 +233,14 @@ impl Stores {
                     match outcome {
                         Ok(done) => {
                             self.set_leader(group, at);
-                            round.waiting.iter().filter_map(|other| self.at(*other)).for_each(|outrun| outrun.mark_slow());
+                            let outrun = round.waiting.iter().filter_map(|other| self.at(*other));
+                            outrun.for_each(|node| self.mark_slow(&node, group));
                             return Ok(done);
                         }
                         Err(TryError::Final(error)) => return Err(error),
                         Err(miss) => {
-                            metric::store_missed(node.address());
-                            node.mark_slow();
+                            node.count_miss();
+                            self.mark_slow(&node, group);
                             if let Some(error) = self.missed(group, at, miss, &mut round) {
                                 return Err(error);
                             }
@@ -200,17 +248,33 @@ impl Stores {
                     }
                 }
                 () = sleep_until(wake) => {}
-                () = self.store_available(), if round.is_idle() => round = Round { last: round.last, ..Round::new(self.order(group)) },
+                // A store may reach others and still none that has the group.
+                () = self.store_available(), if round.is_idle() && !self.is_forwarding => round = Round { last: round.last, ..Round::new(self.order(group)) },
                 () = &mut over => return Err(round.last),
             }
         }
+    }
+
+    /// A store that only forwards is not the cause of a delay.
+    fn mark_slow(&self, node: &StoreNode, group: GroupId) {
+        if self.has(node, group) {
+            node.mark_slow();
+        }
+    }
+
+    /// The reachable stores that can tell whether a group has a majority: those that have it, if there are any.
+    fn witnesses(&self, group: GroupId) -> Vec<usize> {
+        let all = self.order(group);
+        let has_group = |at: &usize| self.at(*at).is_some_and(|node| self.has(&node, group));
+        let holders: Vec<usize> = all.iter().copied().filter(has_group).collect();
+        if holders.is_empty() { all } else { holders }
     }
 
     /// Handles a failed attempt: decides which store is next, or returns a final error.
     fn missed(&self, group: GroupId, at: usize, miss: TryError, round: &mut Round) -> Option<StoreError> {
         match miss {
             TryError::NotLeader(Some(name)) => {
-                let leader = self.sorted(None).into_iter().find(|(_, node)| node.is(&name)).map(|(at, _)| at);
+                let leader = self.sorted(None, None).into_iter().find(|(_, node)| node.is(&name)).map(|(at, _)| at);
                 // Each store is tried once per round, even if two name each other as leader.
                 if let Some(leader) = leader.filter(|leader| !round.tried.contains(leader)) {
                     self.set_leader(group, leader);
@@ -237,7 +301,7 @@ impl Stores {
         if round.last.is_without_majority() {
             round.without_majority.insert(at);
             // Another store may be on the side of the majority.
-            if self.order(group).iter().all(|store| round.without_majority.contains(store)) {
+            if self.witnesses(group).iter().all(|store| round.without_majority.contains(store)) {
                 return Some(round.last.clone());
             }
         }

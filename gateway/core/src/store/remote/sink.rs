@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use securanet_model::{
-    StoreError,
+    GroupId, StoreError,
     content::{HeaderChange, Ingested},
 };
 use securanet_wire::{
@@ -16,9 +16,10 @@ use securanet_wire::{
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::{Streaming, metadata::MetadataValue};
 
 use super::{
+    GROUP_KEY,
     node::{StoreNode, TryError, protocol_error},
     transfers::Transfer,
 };
@@ -49,13 +50,16 @@ impl RemoteSink {
     /// beginning, or the whole message, after which [`Self::finish_sent`] follows.
     pub(crate) async fn begin(
         node: Arc<StoreNode>,
+        group: Option<GroupId>,
         steps: Vec<PutStep>,
         transfer: Arc<Transfer>,
         is_packed: bool,
     ) -> Result<Self, StoreError> {
         let late = |_| TryError::Retry(format!("store {} did not accept the message in time", node.address()));
-        let begun =
-            timeout(BEGIN_PATIENCE, Self::try_begin(&node, steps, &transfer, is_packed)).await.map_err(late).flatten();
+        let begun = timeout(BEGIN_PATIENCE, Self::try_begin(&node, group, steps, &transfer, is_packed))
+            .await
+            .map_err(late)
+            .flatten();
         begun.map_err(TryError::into_error).inspect_err(|why| note_refusal(&node, &transfer, why))
     }
 
@@ -66,6 +70,7 @@ impl RemoteSink {
 
     async fn try_begin(
         node: &Arc<StoreNode>,
+        group: Option<GroupId>,
         steps: Vec<PutStep>,
         transfer: &Arc<Transfer>,
         is_packed: bool,
@@ -74,7 +79,11 @@ impl RemoteSink {
         for step in steps {
             frames.try_send(frame_of(step, is_packed)).map_err(|_| TryError::Retry("request not sent".to_owned()))?;
         }
-        let response = node.content().put(Request::new(ReceiverStream::new(wanted))).await;
+        let mut request = node.request(ReceiverStream::new(wanted));
+        if let Some(group) = group {
+            request.metadata_mut().insert(GROUP_KEY, MetadataValue::from(group.get()));
+        }
+        let response = node.content().put(request).await;
         let response = response.map_err(|status| TryError::of_status(node.address(), &status))?;
         let mut sink = Self {
             node: node.clone(),

@@ -9,7 +9,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use bytes::BytesMut;
 use futures::{StreamExt, stream::FuturesUnordered};
 use securanet_model::{
-    StoreError,
+    GroupId, StoreError,
     content::{HeaderChange, Ingested},
 };
 use securanet_wire::content::PutStep;
@@ -42,11 +42,18 @@ pub(crate) struct Uploads {
     stores: Arc<Stores>,
     transfers: Transfers,
     deferred: Arc<Semaphore>,
+    /// The group that the messages are for, if the caller has named it.
+    group: Option<GroupId>,
 }
 
 impl Uploads {
     pub(crate) fn new(stores: Arc<Stores>) -> Self {
-        Self { stores, transfers: Transfers::default(), deferred: Arc::new(Semaphore::new(DEFERRED_MAX)) }
+        Self { stores, transfers: Transfers::default(), deferred: Arc::new(Semaphore::new(DEFERRED_MAX)), group: None }
+    }
+
+    /// The same for messages of one group.
+    pub(crate) fn of(&self, group: GroupId) -> Self {
+        Self { group: Some(group), ..self.clone() }
     }
 
     /// Begins a message at a store.
@@ -58,7 +65,7 @@ impl Uploads {
     pub(crate) async fn put_deferred(&self, begin: PutStep) -> Result<Box<dyn ContentSink>, StoreError> {
         let is_large =
             matches!(begin, PutStep::Begin { size_hint_bytes: Some(bytes), .. } if bytes > FRAME_BYTES as u64);
-        let first = self.stores.nodes().into_iter().find(|node| node.accepting().is_ok());
+        let first = self.stores.receivers(self.group).into_iter().next();
         if !is_large
             && first.is_some_and(|node| self.stores.is_in_other_site(&node))
             && let Ok(permit) = self.deferred.clone().try_acquire_owned()
@@ -88,13 +95,13 @@ impl Uploads {
     async fn begin_at_any_store(&self, steps: &[PutStep], transfer: &Arc<Transfer>) -> Result<RemoteSink, StoreError> {
         let unavailable = || StoreError::Unavailable("no store accepts mail".to_owned());
         let mut last = self.stores.accepting().err().unwrap_or_else(unavailable);
-        let mut next: VecDeque<_> = self.stores.nodes().into_iter().filter(|node| node.accepting().is_ok()).collect();
+        let mut next = VecDeque::from(self.stores.receivers(self.group));
         let mut attempts = FuturesUnordered::new();
         loop {
             let node = next.pop_front();
             attempts.extend(node.clone().map(|node: Arc<StoreNode>| {
                 let is_packed = node.accepts_packed() && self.stores.is_in_other_site(&node);
-                RemoteSink::begin(node, steps.to_vec(), transfer.clone(), is_packed)
+                RemoteSink::begin(node, self.group, steps.to_vec(), transfer.clone(), is_packed)
             }));
             let patience = if next.is_empty() { Duration::MAX } else { PUT_TRY };
             match timeout(patience, attempts.next()).await {

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, metadata::MetadataValue};
+use tonic::{Status, metadata::MetadataValue};
 
 use super::{
     PROFILE_KEY,
@@ -67,7 +67,7 @@ impl Stream<'_> {
     /// Runs one stream to its end; returns the reason.
     async fn run(&mut self, profile: Option<&[u8]>) -> String {
         let (up, wishes) = mpsc::channel::<WatchRequest>(WISHES_UNDER_WAY);
-        let mut request = Request::new(ReceiverStream::new(wishes));
+        let mut request = self.node.request(ReceiverStream::new(wishes));
         if let Some(profile) = profile {
             request.metadata_mut().insert_bin(PROFILE_KEY, MetadataValue::from_bytes(profile));
         }
@@ -80,6 +80,7 @@ impl Stream<'_> {
             Ok(Err(status)) => return with_causes(&status),
             Err(_) => return format!("no response within {OPEN_PATIENCE:?}"),
         };
+        self.topics.set_name(self.at, self.node.name());
         self.waiting = self.topics.connected(self.at).into();
         let wake = self.topics.wake(self.at);
         let mut heard = Instant::now();

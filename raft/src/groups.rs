@@ -7,6 +7,7 @@ mod links;
 mod moves;
 mod references;
 mod reports;
+mod serving;
 
 use std::{
     collections::BTreeMap,

@@ -1,14 +1,14 @@
 //! The capacity, the replicas and the links of stores: this store's report, and requests for those of others.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use securanet_gateway::model::{placement::Inventory, record};
+use securanet_gateway::model::{GroupId, placement::Inventory, record};
 use securanet_raft::{Groups, LinkStatus, PeerClass, Peers, Stores, placement::StoreReport};
 use securanet_wire::enrolment::{
     REPORT_BYTES_MAX,
@@ -35,6 +35,8 @@ pub(crate) struct LocalInventory {
     disk: Arc<DiskWatch>,
     capacity_bytes: Option<u64>,
     used_bytes: Mutex<Option<(Instant, u64)>>,
+    /// The last count, and the groups that this store had then.
+    unreferenced_blobs: Mutex<Option<(u64, BTreeSet<GroupId>)>>,
 }
 
 impl LocalInventory {
@@ -46,7 +48,26 @@ impl LocalInventory {
         capacity_bytes: Option<u64>,
     ) -> Arc<Self> {
         let (groups, stores, disk) = (groups.clone(), stores.clone(), disk.clone());
-        Arc::new(Self { groups, stores, disk, capacity_bytes, used_bytes: Mutex::default() })
+        Arc::new(Self {
+            groups,
+            stores,
+            disk,
+            capacity_bytes,
+            used_bytes: Mutex::default(),
+            unreferenced_blobs: Mutex::default(),
+        })
+    }
+
+    /// Sets the number of blobs that none of these groups refers to.
+    pub(crate) fn set_unreferenced_blobs(&self, blobs: u64, groups: BTreeSet<GroupId>) {
+        *self.unreferenced_blobs.lock() = Some((blobs, groups));
+    }
+
+    /// None from the deletion of a replica until its blobs are counted.
+    fn unreferenced_blobs(&self) -> Option<u64> {
+        let counted = self.unreferenced_blobs.lock();
+        let (blobs, groups) = counted.as_ref()?;
+        groups.iter().all(|group| self.groups.has(*group)).then_some(*blobs)
     }
 
     /// The report. Its list of replicas is always current, because the allocator acts on it.
@@ -64,7 +85,7 @@ impl LocalInventory {
             disk_bytes,
             disk_free_bytes: self.disk.free_bytes(),
             replicas: self.groups.replica_reports(),
-            unreferenced_blobs: None,
+            unreferenced_blobs: self.unreferenced_blobs(),
         })
     }
 

@@ -281,6 +281,17 @@ impl LinkPeers {
     pub(crate) fn set_link(&self, link: Link) {
         drop(self.link.set(link));
     }
+
+    /// The link for connections to any store; none before it is set.
+    pub(crate) fn link_to_stores(&self) -> Option<Link> {
+        Some(self.link.get()?.clone().to(self.node_list.admits_stores()))
+    }
+
+    /// The names and addresses of the stores except this one.
+    pub(crate) fn other_stores(&self, own: &NodeName) -> Vec<(String, String)> {
+        let others = self.node_list.store_names().into_iter().filter(|name| name != own);
+        others.filter_map(|name| Some((name.to_string(), self.node_list.address(&name)?))).collect()
+    }
 }
 
 impl Peers for LinkPeers {

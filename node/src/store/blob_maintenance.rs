@@ -2,35 +2,24 @@
 //!
 //! Both query the groups of this node for the blobs that they reference, on a thread that may block.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
+mod collection;
+
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use securanet_admin::{Finding, ScrubReport};
 use securanet_blob::{
     BlobError, BlobStore,
-    collect::{Collected, Collector, Reachability},
+    collect::{Collected, Reachability},
     keys::ContentKeys,
     scrub::{Fault, References, scrub},
 };
-use securanet_gateway::{
-    clock,
-    listener::connection::Shutdown,
-    model::{
-        BlobId, Freshness, GroupId, Query, StoreError,
-        queries::{self, TypedQuery},
-    },
+use securanet_gateway::model::{
+    BlobId, Freshness, GroupId, Query, StoreError,
+    queries::{self, TypedQuery},
 };
 use securanet_kv::{KeyRange, KeyValue, KvError};
 use securanet_raft::{Groups, Stores};
 use tokio::runtime::Handle;
-
-/// Blobs that one step of the garbage collection checks: some milliseconds of reading.
-const STEP_ROWS: usize = 1000;
-/// Pause between two steps.
-const STEP_PAUSE: Duration = Duration::from_secs(2);
-/// Pause between two passes over all blobs.
-const PASS_PAUSE: Duration = Duration::from_secs(600);
-/// Deleted blobs leave unused space in files; after this much, the files are compacted.
-const COMPACT_BYTES_MIN: u64 = 256 << 20;
 
 /// Garbage collection and scrub of this node's blobs.
 pub(crate) struct BlobMaintenance {
@@ -111,38 +100,6 @@ impl BlobMaintenance {
         Arc::new(Self { references, blobs: stores.blobs.clone(), disk: stores.blob.clone(), keys })
     }
 
-    /// Deletes unreferenced blobs in small steps, until the node drains.
-    pub(crate) async fn collect_until(self: Arc<Self>, shutdown: Shutdown) {
-        let mut collector = Collector::new(STEP_ROWS);
-        let draining = shutdown.draining();
-        tokio::pin!(draining);
-        let mut pause = STEP_PAUSE;
-        let mut deleted_bytes = 0;
-        loop {
-            tokio::select! {
-                () = &mut draining => return,
-                () = tokio::time::sleep(pause) => {}
-            }
-            let own = self.clone();
-            let step = tokio::task::spawn_blocking(move || {
-                let done = collector.step(&own.blobs, &own.references, clock::now());
-                (collector, done)
-            });
-            let Ok((back, done)) = step.await else {
-                tracing::error!("garbage collection of blobs panicked and has stopped; restart the node");
-                return;
-            };
-            collector = back;
-            pause = pause_after(&done);
-            if let Ok(collected) = done {
-                deleted_bytes += collected.stored_bytes;
-                if collected.pass_ended && deleted_bytes >= COMPACT_BYTES_MIN && self.compact().await {
-                    deleted_bytes = 0;
-                }
-            }
-        }
-    }
-
     /// Frees the space of deleted blobs; returns whether that succeeded.
     async fn compact(&self) -> bool {
         let disk = self.disk.clone();
@@ -185,14 +142,14 @@ impl BlobMaintenance {
     }
 }
 
-fn pause_after(done: &Result<Collected, BlobError>) -> Duration {
+/// Counts and logs the result of a step.
+fn report(done: &Result<Collected, BlobError>) {
     match done {
         Ok(collected) => {
             metrics::counter!("securanet_blobs_collected_total").increment(collected.blobs);
             if collected.blobs > 0 {
                 tracing::info!(blobs = collected.blobs, bytes = collected.stored_bytes, "unreferenced blobs deleted");
             }
-            if collected.pass_ended { PASS_PAUSE } else { STEP_PAUSE }
         }
         Err(error) if error.is_fatal() => {
             tracing::error!(%error, "sync to disk failed: aborting; acknowledged mail is safe; check the disk, then restart");
@@ -200,7 +157,6 @@ fn pause_after(done: &Result<Collected, BlobError>) -> Duration {
         }
         Err(error) => {
             tracing::warn!(%error, "garbage collection of blobs failed, retrying");
-            STEP_PAUSE
         }
     }
 }

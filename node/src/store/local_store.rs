@@ -12,13 +12,20 @@ use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
     model::{directory::Cluster, queries},
-    store::client::StoreClient,
+    store::{Store, client::StoreClient},
 };
 use securanet_kv::rocks::make_directory;
 use securanet_raft::{Groups, Settings, Stores};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::{blob_maintenance::BlobMaintenance, damage, disk::DiskWatch, replicated_store::ReplicatedStore, transit};
+use super::{
+    blob_maintenance::BlobMaintenance,
+    damage,
+    disk::DiskWatch,
+    forwarding::{ForwardingStore, OtherStores},
+    replicated_store::ReplicatedStore,
+    transit,
+};
 use crate::{
     backup::{
         local::{LocalBackup, log_hold},
@@ -51,7 +58,7 @@ const START_PATIENCE: Duration = Duration::from_secs(600);
 /// An open store.
 pub(crate) struct LocalStore {
     /// The interface for the protocols.
-    pub(crate) store: Arc<ReplicatedStore>,
+    pub(crate) store: Arc<dyn Store>,
     /// Its groups.
     pub(crate) groups: Groups,
     /// Its databases.
@@ -114,12 +121,14 @@ impl LocalStore {
         startup.reached(Step::Listeners);
         let intake = intake(config, &stores, &cluster);
         tasks.spawn(transit::measure_until(intake.budget().clone(), shutdown.clone()));
-        let store = ReplicatedStore::new(groups.clone(), intake, stores.blobs.clone(), disk.clone(), shutdown.clone());
+        let site = member.as_ref().and(config.cluster.as_ref()).map(|cluster| cluster.site.clone());
+        let store =
+            ReplicatedStore::new(groups.clone(), intake, stores.blobs.clone(), disk.clone(), shutdown.clone(), site);
         let blobs = BlobMaintenance::new(groups.clone(), &stores, ContentKeys::new(cluster.content_key));
         tasks.spawn(disk.clone().run(shutdown.clone()));
         tasks.spawn(reporter.clone().measure_until(shutdown.clone()));
-        tasks.spawn(blobs.clone().collect_until(shutdown.clone()));
-        let store = Arc::new(store);
+        tasks.spawn(blobs.clone().collect_until(reporter.inventory.clone(), shutdown.clone()));
+        let store = with_forwarding(store, &groups, member.as_deref())?;
         let node = member.as_ref().map_or_else(|| config.hostname.to_string(), |member| member.node().to_string());
         let survey = Survey { node, member: member.clone(), groups: groups.clone(), reporter };
         if let Some(member) = &member {
@@ -138,6 +147,17 @@ impl LocalStore {
         tracing::info!(shards = cluster.shards, "store open");
         Ok(Self { store, groups, stores, disk, blobs, cluster, survey, backups, readiness, member })
     }
+}
+
+/// The interface for the protocols: a member of a cluster forwards for shards that it lacks.
+fn with_forwarding(
+    store: ReplicatedStore,
+    groups: &Groups,
+    member: Option<&ClusterMember>,
+) -> anyhow::Result<Arc<dyn Store>> {
+    let Some(member) = member else { return Ok(Arc::new(store)) };
+    let others = OtherStores::start(groups, member.node().clone(), member.peers.clone())?;
+    Ok(Arc::new(ForwardingStore::new(Arc::new(store), others)))
 }
 
 /// The settings with which the groups are opened.

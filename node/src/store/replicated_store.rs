@@ -18,7 +18,7 @@ use securanet_gateway::{
     clock,
     listener::connection::Shutdown,
     model::{
-        Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, StoreError, TenantId,
+        Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, SiteName, StoreError, TenantId,
         account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
         content::{HeaderChange, Ingested, Sealed},
         deleted::DeletedAnswer,
@@ -26,6 +26,7 @@ use securanet_gateway::{
         directory::{DirectoryCommand, DirectoryReply},
         level::Levels,
         limits::{COMMIT_TIMEOUT_MILLIS, PAGE_SIZE_BYTES_MAX},
+        placement::Layout,
         queries::{self, TypedQuery},
         request::Topic,
     },
@@ -43,6 +44,9 @@ pub(crate) struct ReplicatedStore {
     blobs: Arc<BlobStore>,
     disk: Arc<DiskWatch>,
     shutdown: Shutdown,
+    /// Its site; none for a single node.
+    site: Option<SiteName>,
+    layouts: watch::Receiver<Option<Arc<Layout>>>,
 }
 
 impl ReplicatedStore {
@@ -53,8 +57,43 @@ impl ReplicatedStore {
         blobs: Arc<BlobStore>,
         disk: Arc<DiskWatch>,
         shutdown: Shutdown,
+        site: Option<SiteName>,
     ) -> Self {
-        Self { groups, intake, blobs, disk, shutdown }
+        Self { layouts: groups.layout(), groups, intake, blobs, disk, shutdown, site }
+    }
+
+    /// A layout that has this group. The local replica of the directory group may not know a new shard yet.
+    pub(super) async fn layout_with(&self, group: GroupId) -> Result<Arc<Layout>, StoreError> {
+        let has_group = |layout: &Arc<Layout>| group == GroupId::DIRECTORY || layout.shard(group).is_some();
+        let known = self.layouts.borrow().clone();
+        if let Some(layout) = known.filter(has_group) {
+            return Ok(layout);
+        }
+        for freshness in [Freshness::Any, Freshness::Now] {
+            let TypedQuery { query, unpack } = queries::layout(None);
+            let (answer, _) = self.groups.query(GroupId::DIRECTORY, Query::Directory(query), freshness).await?;
+            if let Some(layout) = unpack(answer)?.map(Arc::new).filter(has_group) {
+                return Ok(layout);
+            }
+        }
+        Err(StoreError::NoGroup(group))
+    }
+
+    /// Whether mail of the group may be written to this store's disk.
+    pub(super) fn may_write(&self, layout: &Layout, group: GroupId) -> bool {
+        let Some(site) = &self.site else { return true };
+        group == GroupId::DIRECTORY || layout.placement_of(group).is_some_and(|placement| placement.allows(site))
+    }
+
+    /// Starts to receive a message of a client, or of this node.
+    pub(super) async fn begin_for(
+        &self,
+        origin: Option<&Origin>,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+    ) -> Result<Box<dyn ContentSink>, StoreError> {
+        self.begin(Owner::new(origin.map_or(OWN_MESSAGES, Origin::as_str)), tenant, trace, size_hint_bytes).await
     }
 
     /// Queries the content of a message. Content never changes, so the local replica suffices. Only if it has none, it may lag,
@@ -65,6 +104,11 @@ impl ReplicatedStore {
         query: Query,
         unpack: impl Fn(Answer) -> Result<Option<T>, StoreError>,
     ) -> Result<T, StoreError> {
+        if !self.groups.serves(group) {
+            self.layout_with(group).await?;
+            // The store that has forwarded this tries the next one.
+            return Err(StoreError::NotLeader { leader: None });
+        }
         for freshness in [Freshness::Any, Freshness::Now] {
             let (answer, _) = self.groups.query(group, query.clone(), freshness).await?;
             // The answer of a group that is not the account's has no content either.
@@ -226,6 +270,25 @@ impl Store for ReplicatedStore {
         size_hint_bytes: Option<u64>,
     ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
         Box::pin(self.begin(Owner::new(origin.as_str()), tenant, trace, size_hint_bytes))
+    }
+
+    fn put_in(
+        &self,
+        group: GroupId,
+        origin: Option<&Origin>,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        size_hint_bytes: Option<u64>,
+        _is_deferred: bool,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        let origin = origin.cloned();
+        Box::pin(async move {
+            let layout = self.layout_with(group).await?;
+            if !self.may_write(&layout, group) {
+                return Err(StoreError::Unavailable(format!("mail of shard {group} may not be stored at this site")));
+            }
+            self.begin_for(origin.as_ref(), tenant, trace, size_hint_bytes).await
+        })
     }
 
     fn open(

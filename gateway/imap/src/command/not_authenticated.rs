@@ -60,7 +60,7 @@ fn logged_in(session: &mut Session, login: Login) -> CommandOutcome {
     session.failed_logins = 0;
     session.login_notifier.logged_in();
     let store = session.service.store.for_session();
-    let changes = store.store().watch(Topic::Account(login.account.id));
+    let changes = store.store().watch_in(login.place.group, Topic::Account(login.account.id));
     let state = State::Authenticated(Authenticated { account: Account { store, login }, changes });
     let capabilities = capability::after_login(session);
     state.answer(Tagged::ok("Logged in").code(Code::capability(&capabilities)))

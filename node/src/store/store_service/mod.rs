@@ -15,7 +15,14 @@ mod watching;
 use std::{pin::Pin, sync::Arc};
 
 use futures::{Stream, TryStreamExt};
-use securanet_gateway::{listener::connection::Shutdown, store::Store};
+use securanet_gateway::{
+    listener::connection::Shutdown,
+    model::GroupId,
+    store::{
+        Store,
+        remote::{FORWARDED_KEY, GROUP_KEY},
+    },
+};
 use securanet_wire::{
     COMMANDS_SIZE_BYTES_MAX, WireError, answer_to_wire, execute_from_wire, outcome_to_wire, packing,
     proto::{
@@ -60,6 +67,28 @@ impl StoreService {
     fn store(&self) -> Result<&Arc<dyn Store>, Status> {
         self.store.get().ok_or_else(|| Status::unavailable("the store is starting"))
     }
+
+    /// The store without forwarding to others.
+    fn own_store(&self) -> Result<Arc<dyn Store>, Status> {
+        let store = self.store()?;
+        Ok(store.without_forwarding().unwrap_or_else(|| store.clone()))
+    }
+
+    /// The store for a stream of content, which is forwarded at most once.
+    fn store_for<T>(&self, request: &Request<T>) -> Result<Arc<dyn Store>, Status> {
+        if is_forwarded(request) { self.own_store() } else { self.store().cloned() }
+    }
+}
+
+fn is_forwarded<T>(request: &Request<T>) -> bool {
+    request.metadata().contains_key(FORWARDED_KEY)
+}
+
+/// The group that a new message is for, if the peer names one.
+fn group_of<T>(request: &Request<T>) -> Result<Option<GroupId>, Status> {
+    let Some(value) = request.metadata().get(GROUP_KEY) else { return Ok(None) };
+    let number = value.to_str().ok().and_then(|text| text.parse::<u32>().ok());
+    number.map(|number| Some(GroupId::new(number))).ok_or_else(|| invalid(WireError::Field(GROUP_KEY)))
 }
 
 /// The error for an invalid request.
@@ -93,8 +122,11 @@ impl Service for StoreService {
     }
 
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
-        let admitted = self.admission.watch(&request)?;
-        let watching = Watching::new(self.store()?.clone(), request.into_inner(), self.shutdown.clone(), admitted);
+        // A store that forwards does not count among the connected gateways.
+        let is_store = is_forwarded(&request) && Sender::of(&request, &self.node_list)?.is_store();
+        let admitted = if is_store { self.admission.content(&request)? } else { self.admission.watch(&request)? };
+        // Peers subscribe at the stores that have the group.
+        let watching = Watching::new(self.own_store()?, request.into_inner(), self.shutdown.clone(), admitted);
         let mut response: Response<Self::WatchStream> = Response::new(Box::pin(watching.events()));
         packing::announce(response.metadata_mut());
         Ok(response)
@@ -102,14 +134,15 @@ impl Service for StoreService {
 
     async fn put(&self, request: Request<Streaming<PutFrame>>) -> Result<Response<Self::PutStream>, Status> {
         let admitted = self.admission.content(&request)?;
-        let putting = Putting::new(self.store()?.clone(), request.into_inner(), admitted);
+        let (store, group) = (self.store_for(&request)?, group_of(&request)?);
+        let putting = Putting::new(store, request.into_inner(), group, admitted);
         Ok(Response::new(Box::pin(putting.responses())))
     }
 
     async fn read(&self, request: Request<Streaming<ReadRequest>>) -> Result<Response<Self::ReadStream>, Status> {
         let admitted = self.admission.content(&request)?;
         let is_packed = packing::is_announced(request.metadata());
-        let reading = Reading::new(self.store()?.clone(), request.into_inner(), self.shutdown.clone(), admitted);
+        let reading = Reading::new(self.store_for(&request)?, request.into_inner(), self.shutdown.clone(), admitted);
         let frames = reading.responses().map_ok(move |frame| if is_packed { packing::pack_read(frame) } else { frame });
         Ok(Response::new(Box::pin(frames)))
     }

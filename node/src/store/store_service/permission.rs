@@ -204,6 +204,11 @@ impl Sender {
         Ok(Self { is_store: node_list.is_store(&node), node })
     }
 
+    /// Whether it is in this store's list of stores.
+    pub(crate) const fn is_store(&self) -> bool {
+        self.is_store
+    }
+
     fn is_one_of(&self, senders: Senders<'_>) -> bool {
         match senders {
             Senders::Nodes => true,

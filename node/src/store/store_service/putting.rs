@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{Stream, stream};
 use securanet_gateway::{
-    model::{StoreError, content::Ingested},
+    model::{GroupId, StoreError, content::Ingested},
     store::{ContentSink, Store, origin::Origin},
 };
 use securanet_wire::{
@@ -24,6 +24,8 @@ const FRAME_PATIENCE: Duration = Duration::from_secs(15 * 60);
 pub(crate) struct Putting {
     store: Arc<dyn Store>,
     frames: Streaming<PutFrame>,
+    /// The group that the message is for, if the peer has named it.
+    group: Option<GroupId>,
     step: Step,
     admitted: Admitted,
 }
@@ -38,8 +40,13 @@ enum Step {
 }
 
 impl Putting {
-    pub(crate) fn new(store: Arc<dyn Store>, frames: Streaming<PutFrame>, admitted: Admitted) -> Self {
-        Self { store, frames, step: Step::Begin, admitted }
+    pub(crate) fn new(
+        store: Arc<dyn Store>,
+        frames: Streaming<PutFrame>,
+        group: Option<GroupId>,
+        admitted: Admitted,
+    ) -> Self {
+        Self { store, frames, group, step: Step::Begin, admitted }
     }
 
     /// The responses for the peer.
@@ -65,7 +72,11 @@ impl Putting {
             return Err(Status::invalid_argument("the first frame must begin a message"));
         };
         let origin = origin.as_deref().map_or_else(|| Origin::gateway(&self.admitted.node), Origin::named);
-        match self.store.put_for(&origin, tenant, trace, size_hint_bytes).await {
+        let beginning = match self.group {
+            Some(group) => self.store.put_in(group, Some(&origin), tenant, trace, size_hint_bytes, false),
+            None => self.store.put_for(&origin, tenant, trace, size_hint_bytes),
+        };
+        match beginning.await {
             Ok(sink) => {
                 self.step = Step::Receive(sink);
                 Ok(PutAnswer::Begun)

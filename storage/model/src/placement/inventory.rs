@@ -18,7 +18,8 @@ pub struct Inventory {
     pub disk_free_bytes: u64,
     /// Its replicas, ascending by group, with that of the directory group.
     pub replicas: Vec<ReplicaReport>,
-    /// Blobs that none of its replicas refers to and that are not collected yet; none before its first collection.
+    /// Blobs that none of its replicas refers to and that are not collected yet; counted after each collection. None
+    /// before the first, and from the deletion of a replica until the next.
     pub unreferenced_blobs: Option<u64>,
 }
 

@@ -7,4 +7,5 @@ mod other_site;
 mod permissions;
 mod protocol;
 mod retries;
+mod shards;
 mod test_store;

@@ -695,7 +695,8 @@ pub struct ForwardingTarget {
     pub by: Address,
     /// The tenant of `by`, to which the content belongs.
     pub tenant: TenantId,
-    /// The group that queues the message: the account's, or one derived from the address.
+    /// The group that queues the message: the account's, or one derived from the address. The directory group while
+    /// the restricted placement of `by` has no shard: the mail must be deferred.
     pub group: GroupId,
     /// Whether a list with an owner led here: the sender's DSN requests are then not forwarded (RFC 3461 5.2.7.3).
     pub through_list: bool,

@@ -222,7 +222,8 @@ impl<'a> Walk<'a> {
 
     fn add_elsewhere(&mut self, address: &Address, path: Path) -> Result<(), EngineError> {
         let by = if path.by.is_some() { path.by.clone() } else { self.sender(address)? };
-        self.add_target(address, &Path { by, ..path })
+        self.add_target(address, &Path { by, ..path });
+        Ok(())
     }
 
     /// Whether an address is visited for the first time; an error when a limit is exceeded.
@@ -303,17 +304,15 @@ impl<'a> Walk<'a> {
 
     fn send_on(&mut self, target: &Address, path: &Path) -> Result<(), Stop> {
         if self.is_new(target, path)? {
-            self.add_target(target, path)?;
+            self.add_target(target, path);
         }
         Ok(())
     }
 
-    fn add_target(&mut self, target: &Address, path: &Path) -> Result<(), EngineError> {
-        let Some(by) = path.by.clone() else { return Ok(()) };
-        // The query fails, so the sender tries again later.
-        let group = by.group.ok_or_else(|| {
-            EngineError::Inconsistent(format!("{} cannot forward yet: its placement has no shard", by.address))
-        })?;
+    fn add_target(&mut self, target: &Address, path: &Path) {
+        let Some(by) = path.by.clone() else { return };
+        // The directory group has no queue: gateways defer such mail.
+        let group = by.group.unwrap_or(GroupId::DIRECTORY);
         self.found.onward.push(ForwardingTarget {
             address: target.clone(),
             by: by.address,
@@ -322,7 +321,6 @@ impl<'a> Walk<'a> {
             through_list: path.list_owner.is_some(),
             list_owner: path.list_owner.clone(),
         });
-        Ok(())
     }
 
     /// An alias or a list as forwarder. It has no shard of its own, so a hash of its address chooses one, within

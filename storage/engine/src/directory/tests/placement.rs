@@ -193,6 +193,9 @@ fn policy_places_new_accounts_and_forwarded_mail() {
     directory.done(policy(Scope::Domain(old.domain), "europe"));
     assert!(directory.refused(create_account("ann@example.org")).to_string().contains("no open shard"));
     assert_eq!(directory.resolve("in@example.org"), "old@example.org");
+    let answer = directory.query(DirectoryQuery::Resolve(address("out@example.org")));
+    let DirectoryAnswer::Resolution(Resolution::Local(early)) = answer else { panic!("{answer:?}") };
+    assert_eq!(early.onward[0].group, GroupId::DIRECTORY, "there is no queue yet");
     directory.open_shard();
     let ann = directory.account("ann@example.org");
     assert_eq!(ann.group.get(), 5);

@@ -81,6 +81,23 @@ impl Store for TestStore {
         self.put_for(origin, tenant, trace, announced)
     }
 
+    fn put_in(
+        &self,
+        group: GroupId,
+        origin: Option<&Origin>,
+        tenant: TenantId,
+        trace: Vec<u8>,
+        announced: Option<u64>,
+        is_deferred: bool,
+    ) -> BoxFuture<'_, Result<Box<dyn ContentSink>, StoreError>> {
+        self.records().put_groups.push(group);
+        match origin {
+            Some(origin) if is_deferred => self.put_deferred(origin, tenant, trace, announced),
+            Some(origin) => self.put_for(origin, tenant, trace, announced),
+            None => self.put(tenant, trace, announced),
+        }
+    }
+
     fn open(
         &self,
         group: GroupId,

@@ -7,6 +7,7 @@ mod calls;
 mod content;
 mod directory;
 mod hooks;
+mod placements;
 mod records;
 
 use std::{collections::BTreeMap, sync::Arc};

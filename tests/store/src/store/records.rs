@@ -17,6 +17,8 @@ pub struct Records {
     pub queries: Vec<Queried>,
     /// The messages that were written completely.
     pub puts: Vec<Put>,
+    /// The groups for which messages were begun.
+    pub put_groups: Vec<GroupId>,
     /// The clients that began a message.
     pub origins: Vec<String>,
     /// How many of them did not need to wait for memory at the beginning.

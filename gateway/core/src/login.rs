@@ -208,6 +208,12 @@ pub struct Login {
 }
 
 impl Login {
+    /// Whether the session must end only because its account is in another shard. The credentials are still valid.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.session.has_moved()
+    }
+
     /// Resolves within a second after the account's credentials changed, or it was suspended, deleted or moved, and
     /// when its app password expires; within a minute after its user was disabled or deleted in a source. Then the session
     /// must end. Cancel-safe.

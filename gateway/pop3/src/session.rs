@@ -48,6 +48,8 @@ enum End {
     Drained,
     /// The account's credentials changed, or it was suspended or deleted.
     Revoked,
+    /// The account is in another shard now.
+    Moved,
     Errors,
     /// The session lost the maildrop lock, or a message could not be sent completely.
     Lost,
@@ -176,6 +178,10 @@ impl ClientConnection {
             End::Drained => {
                 let _ = self.reply(&Reply::err(Some(Code::SysTemp), "Server shutting down.")).await;
             }
+            // With the code AUTH, clients would prompt for the password (RFC 3206).
+            End::Moved => {
+                let _ = self.reply(&Reply::err(Some(Code::SysTemp), "Account was moved, connect again.")).await;
+            }
             End::Revoked => {
                 let _ =
                     self.reply(&Reply::err(Some(Code::Auth), "Account or credentials changed, log in again.")).await;
@@ -204,7 +210,7 @@ impl End {
             Self::Closed => "closed",
             Self::Timeout => "timeout",
             Self::Drained => "drained",
-            Self::Revoked => "revoked",
+            Self::Revoked | Self::Moved => "revoked",
             Self::Errors => "errors",
             Self::Lost => "lost",
             Self::Tls => "tls",

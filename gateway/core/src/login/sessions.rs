@@ -12,7 +12,7 @@ use std::{
     collections::HashMap,
     sync::{
         Arc, Weak,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -42,6 +42,9 @@ const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of sessions of one account on one gateway; a mailbox shared by 100 people has about 500. The limit
 /// ensures that one account cannot use up the connections of a listener from many addresses.
 const SESSIONS_MAX: usize = 2000;
+
+/// The reason for the end of a session whose credentials are still valid.
+const MOVED: &str = "moved";
 
 /// The kind of credential that a session was opened with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +98,8 @@ struct Registered {
 pub(crate) struct OpenLogin {
     state: AccountState,
     ended: watch::Sender<bool>,
+    /// It has ended only because the account is in another shard.
+    has_moved: AtomicBool,
     registry: Arc<OpenSessions>,
     sessions: AtomicUsize,
 }
@@ -121,7 +126,8 @@ impl OpenSessions {
         }
         let ended = watch::Sender::new(false);
         let sessions = AtomicUsize::new(0);
-        let login = Arc::new(OpenLogin { state, ended, registry: self.clone(), sessions });
+        let login =
+            Arc::new(OpenLogin { state, ended, has_moved: AtomicBool::new(false), registry: self.clone(), sessions });
         let progress = *self.progress.lock();
         entries.push(Registered { state, first_sweep: progress.next, login: Arc::downgrade(&login) });
         // The account may have changed, and been swept, between reading and registering it.
@@ -175,6 +181,7 @@ impl OpenSessions {
         }
         for (login, reason) in broken {
             let Some(login) = login.upgrade() else { continue };
+            login.has_moved.store(reason == MOVED, Ordering::Release);
             login.ended.send_replace(true);
             metric::logins_ended(reason);
             tracing::info!(account = %id, reason, "account changed, open sessions closed");
@@ -183,6 +190,11 @@ impl OpenSessions {
 }
 
 impl Session {
+    /// Whether it must end only because the account is in another shard.
+    pub(crate) fn has_moved(&self) -> bool {
+        self.0.has_moved.load(Ordering::Acquire)
+    }
+
     /// Resolves when the session must end.
     pub(crate) async fn ended(&self) {
         // The sender exists as long as `self`.
@@ -228,7 +240,7 @@ impl AccountState {
         } else if self.proof == Proof::AppPassword && !access.allows_app_passwords {
             Some("policy")
         } else {
-            (access.group != self.group || access.epoch != self.epoch).then_some("moved")
+            (access.group != self.group || access.epoch != self.epoch).then_some(MOVED)
         }
     }
 }

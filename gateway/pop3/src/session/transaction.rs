@@ -107,7 +107,7 @@ impl Transaction {
     async fn next_command(&mut self) -> Result<bool, End> {
         let input = tokio::select! {
             biased;
-            () = self.login.ended() => return Err(End::Revoked),
+            () = self.login.ended() => return Err(if self.login.has_moved() { End::Moved } else { End::Revoked }),
             input = self.connection.next() => input.map_err(|error| End::of(&error))?,
         };
         let line = match input {

@@ -181,9 +181,9 @@ impl<'a> Commit<'a> {
             committed = in_time(store.commit(&request)) => return committed,
             () = fallback_queue::majority_lost(store, group) => {}
         }
-        let shards = self.smtp.recipients.shards().await?;
-        let Some(queue) = fallback_queue::shard_with_majority(store, shards, group).await else {
-            return Err(StoreError::Unavailable("no shard has a majority".to_owned()));
+        let others = fallback_queue::candidates(store, self.smtp.recipients.shards().await?, group).await?;
+        let Some(queue) = fallback_queue::shard_with_majority(store, others).await else {
+            return Err(StoreError::Unavailable(format!("no shard of the placement of shard {group} has a majority")));
         };
         let committed =
             in_time(store.execute(queue, fallback_queue::as_fan_out(group, request.commands, sender))).await;

@@ -2,7 +2,7 @@
 //!
 //! One task collects the usage every ten seconds, so a domain can exceed its quota by the mail of that time. Account
 //! quotas are exact, because the state machine checks them. Only domains with a quota are tracked, and the shards are
-//! queried only if there is one. If a shard does not respond, the last totals stay in use.
+//! queried only if there is one. If a shard does not respond, its last usage counts, and that of the others is updated.
 
 use std::{
     collections::HashMap,
@@ -10,13 +10,14 @@ use std::{
     time::Duration,
 };
 
+use futures::future::join_all;
 use securanet_gateway::{
     model::{
         DomainId, Freshness, GroupId, StoreError,
         directory::{Page, Quota},
         limits::DIRECTORY_LAG_MILLIS,
         queries,
-        request::Topic,
+        request::{self, Topic},
     },
     store::client::StoreClient,
 };
@@ -26,6 +27,8 @@ use tokio::{sync::watch, task::AbortHandle};
 const COLLECTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of one collection.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the usage of one shard.
+const SHARD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Allowed age of the usage that a shard reports.
 const USAGE_FRESHNESS: Freshness = Freshness::Within(DIRECTORY_LAG_MILLIS);
 /// Domains per directory query.
@@ -90,13 +93,14 @@ impl Drop for DomainUsages {
 async fn collect_forever(store: StoreClient, domain_usage: watch::Sender<UsageByDomain>) {
     let changes = store.store().watch(Topic::Directory);
     let mut quotas: Option<(u64, HashMap<DomainId, Quota>)> = None;
+    let mut by_shard = UsageByShard::new();
     let mut ticks = tokio::time::interval(COLLECTION_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let change = *changes.borrow();
         let known = quotas.take().filter(|(at, _)| *at == change).map(|(_, quotas)| quotas);
-        match tokio::time::timeout(COLLECTION_TIMEOUT, collect_usage(&store, known)).await {
+        match tokio::time::timeout(COLLECTION_TIMEOUT, collect_usage(&store, known, &mut by_shard)).await {
             Ok(Ok((limited, sums))) => {
                 quotas = Some((change, limited));
                 domain_usage.send_replace(Arc::new(sums));
@@ -107,9 +111,16 @@ async fn collect_forever(store: StoreClient, domain_usage: watch::Sender<UsageBy
     }
 }
 
+/// What each shard has reported last.
+type UsageByShard = HashMap<GroupId, Vec<request::DomainUsage>>;
+
 type Collected = (HashMap<DomainId, Quota>, HashMap<DomainId, DomainUsage>);
 
-async fn collect_usage(store: &StoreClient, known: Option<HashMap<DomainId, Quota>>) -> Result<Collected, StoreError> {
+async fn collect_usage(
+    store: &StoreClient,
+    known: Option<HashMap<DomainId, Quota>>,
+    by_shard: &mut UsageByShard,
+) -> Result<Collected, StoreError> {
     let quotas = match known {
         Some(quotas) => quotas,
         None => limited_domains(store).await?,
@@ -119,16 +130,24 @@ async fn collect_usage(store: &StoreClient, known: Option<HashMap<DomainId, Quot
     if domain_usage.is_empty() {
         return Ok((quotas, domain_usage));
     }
-    let shards = store.read_nearby(queries::cluster()).await?.map_or(0, |cluster| cluster.shards);
-    for shard in 1..=shards {
-        for row in store.read_group(GroupId::new(shard), queries::domain_usage(), USAGE_FRESHNESS).await? {
-            if let Some(usage) = domain_usage.get_mut(&row.domain) {
-                usage.bytes = usage.bytes.saturating_add(row.bytes);
-                usage.messages = usage.messages.saturating_add(row.messages);
-            }
+    let reads = store.shards_in_use().await?.into_iter().map(|shard| usage_of(store, shard));
+    by_shard.extend(join_all(reads).await.into_iter().flatten());
+    for row in by_shard.values().flatten() {
+        if let Some(usage) = domain_usage.get_mut(&row.domain) {
+            usage.bytes = usage.bytes.saturating_add(row.bytes);
+            usage.messages = usage.messages.saturating_add(row.messages);
         }
     }
     Ok((quotas, domain_usage))
+}
+
+async fn usage_of(store: &StoreClient, shard: GroupId) -> Option<(GroupId, Vec<request::DomainUsage>)> {
+    match tokio::time::timeout(SHARD_TIMEOUT, store.read_group(shard, queries::domain_usage(), USAGE_FRESHNESS)).await {
+        Ok(Ok(rows)) => return Some((shard, rows)),
+        Ok(Err(error)) => tracing::warn!(%error, %shard, "domain usage not collected"),
+        Err(_) => tracing::warn!(%shard, "domain usage not collected in time"),
+    }
+    None
 }
 
 async fn limited_domains(store: &StoreClient) -> Result<HashMap<DomainId, Quota>, StoreError> {

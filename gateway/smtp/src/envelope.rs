@@ -72,6 +72,12 @@ impl Accepted {
         self.accounts().len() + self.onward().len()
     }
 
+    /// The shards of its accounts, and those that queue what it forwards.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        let of_accounts = self.accounts().iter().map(|account| account.group);
+        of_accounts.chain(self.onward().iter().map(|onward| onward.group))
+    }
+
     /// The tenants that store its content.
     fn tenants(&self) -> impl Iterator<Item = TenantId> {
         let of_accounts = self.accounts().iter().map(|account| account.tenant);
@@ -161,6 +167,33 @@ impl Envelope {
             accounts: 0,
             messages: HashSet::new(),
         }
+    }
+
+    /// The shards of the submitter and of the local recipients, distinct ([`securanet_gateway::mail::residency`]).
+    pub(crate) fn parties(&self) -> Vec<GroupId> {
+        self.parties_among(self.recipients.iter().map(|recipient| &recipient.accepted))
+    }
+
+    /// Like [`Self::parties`], for only these recipients.
+    pub(crate) fn parties_among<'a>(&self, recipients: impl IntoIterator<Item = &'a Accepted>) -> Vec<GroupId> {
+        let own = self.outbound_queue.as_ref().map(|queue| queue.group);
+        let mut seen = HashSet::new();
+        own.into_iter()
+            .chain(recipients.into_iter().flat_map(Accepted::groups))
+            .filter(|group| seen.insert(*group))
+            .collect()
+    }
+
+    /// The shard for which the content is stored: the party that usually commits it. Each party's sites may store it.
+    pub(crate) fn content_group(&self) -> Option<GroupId> {
+        let own = self.outbound_queue.as_ref().map(|queue| queue.group);
+        let queue_of = |recipient: &Recipient| match &recipient.accepted {
+            Accepted::Remote { .. } => own,
+            ours if local::is_queued(self, recipient) => own.or_else(|| ours.groups().next()),
+            Accepted::Local { onward, .. } => onward.first().map(|onward| own.unwrap_or(onward.group)),
+        };
+        let first = || self.recipients.iter().find_map(|recipient| recipient.accepted.groups().next());
+        self.recipients.iter().find_map(queue_of).or_else(first).or(own)
     }
 
     /// The recipients as the client gave them, for the log.

@@ -1,4 +1,4 @@
-//! Queues mail in another shard when the shard of its mailboxes has lost its majority.
+//! Queues mail in another shard of the same placement when the shard of its mailboxes has lost its majority.
 //!
 //! The message is committed to the other shard's queue as a fan-out, and the client gets 250. The queue delivers it
 //! once the lost shard is back. That shard may still commit the original request then: each copy has a repeat key,
@@ -14,8 +14,9 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use securanet_gateway::{
+    mail::residency,
     model::{
-        Command, Freshness, GroupId, ReversePath,
+        Command, Freshness, GroupId, ReversePath, StoreError,
         delivery::{FanOut, FanOutTarget, QueueCommand},
         queries,
     },
@@ -55,10 +56,22 @@ pub(crate) async fn majority_lost(store: &StoreClient, group: GroupId) {
     }
 }
 
-/// The first other shard that confirms that it has a majority.
-pub(crate) async fn shard_with_majority(store: &StoreClient, shards: u32, majority_lost: GroupId) -> Option<GroupId> {
-    let others = (1..=shards).map(GroupId::new).filter(|shard| *shard != majority_lost);
-    let probes = others.map(|shard| async move { has_majority(store, shard).await.then_some(shard) });
+/// The shards that may queue the mail of a lost one. The first shards are all of `default`, so they need no layout, and
+/// hence no directory group.
+pub(crate) async fn candidates(
+    store: &StoreClient,
+    first_shards: u32,
+    lost: GroupId,
+) -> Result<Vec<GroupId>, StoreError> {
+    if lost.get() <= first_shards {
+        return Ok((1..=first_shards).map(GroupId::new).filter(|shard| *shard != lost).collect());
+    }
+    Ok(residency::fallbacks(&*store.layout().await?, lost)?)
+}
+
+/// The first of these shards that confirms that it has a majority.
+pub(crate) async fn shard_with_majority(store: &StoreClient, shards: Vec<GroupId>) -> Option<GroupId> {
+    let probes = shards.into_iter().map(|shard| async move { has_majority(store, shard).await.then_some(shard) });
     let probes: FuturesUnordered<_> = probes.collect();
     probes.filter_map(std::future::ready).next().await
 }

@@ -10,7 +10,7 @@ use securanet_gateway::{
     listener::progress::Progress,
     mail::inspection::{Edits, Filtered, Filtering, Inspection, Report},
     model::{
-        StoreError, TenantId,
+        GroupId, StoreError, TenantId,
         content::{HeaderChange, Ingested},
     },
     store::{ContentSink, client::StoreClient, origin::Origin},
@@ -76,6 +76,8 @@ pub(crate) struct IncomingMessage {
 pub(crate) struct IncomingOptions<'a> {
     /// The client that the used store memory is counted against.
     pub(crate) origin: Origin,
+    /// The shard whose placement decides where the content is written; none without recipients.
+    pub(crate) group: Option<GroupId>,
     pub(crate) tenants: &'a [TenantId],
     /// The Received field.
     pub(crate) trace: Vec<u8>,
@@ -114,6 +116,7 @@ impl IncomingMessage {
     pub(crate) async fn open(store: &StoreClient, options: IncomingOptions<'_>) -> Self {
         let IncomingOptions {
             origin,
+            group,
             tenants,
             trace,
             size_bytes,
@@ -148,8 +151,12 @@ impl IncomingMessage {
             filtering.begin_content(&trace);
             incoming.trace.clone_from(&trace);
         }
+        let Some(group) = group else {
+            incoming.refuse(store_error::no_commit());
+            return incoming;
+        };
         for &tenant in tenants {
-            let put = store.store().put_deferred(&origin, tenant, trace.clone(), size_bytes);
+            let put = store.store().put_in(group, Some(&origin), tenant, trace.clone(), size_bytes, true);
             match timeout(OPEN_TIMEOUT, put).await.unwrap_or(Err(StoreError::Busy)) {
                 Ok(sink) => incoming.sinks.push((tenant, sink)),
                 Err(error) => {

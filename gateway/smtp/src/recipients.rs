@@ -276,7 +276,10 @@ impl Recipients {
         if *resolution != Resolution::Foreign {
             return self.local_recipient(&sender, &resolution, mail, false, early).await;
         }
-        let group = shard_of(&sender, cluster.shards);
+        // The bounce contains the forwarded message, and the rewritten address has the domain that forwarded it.
+        let hash = hash_of(&sender.canonical());
+        let restricted = Box::pin(self.store.restricted_queue(address, hash.into())).await?;
+        let group = restricted.unwrap_or_else(|| first_shard(hash, cluster.shards));
         let back = ForwardedRecipient {
             to: sender,
             sender: ReversePath::Null,
@@ -294,7 +297,7 @@ impl Recipients {
         self.store.read_nearby(queries::domain(address.domain().clone())).await
     }
 
-    /// Number of shards.
+    /// Number of the cluster's first shards.
     pub(crate) async fn shards(&self) -> Result<u32, StoreError> {
         Ok(self.cluster().await?.shards)
     }
@@ -398,11 +401,16 @@ impl Recipients {
     }
 }
 
-/// Picks a shard by address, for mail without a local account.
-fn shard_of(address: &Address, shards: u32) -> GroupId {
+/// The hash that picks a shard for mail without a local account. Frozen: queues detect duplicates.
+pub(crate) fn hash_of(name: &str) -> u32 {
     let mut first = [0; 4];
-    first.copy_from_slice(&blake3::hash(address.canonical().as_bytes()).as_bytes()[..4]);
-    GroupId::new(1 + u32::from_be_bytes(first) % shards.max(1))
+    first.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..4]);
+    u32::from_be_bytes(first)
+}
+
+/// One of the cluster's first shards, whose number never changes.
+pub(crate) fn first_shard(hash: u32, shards: u32) -> GroupId {
+    GroupId::new(1 + hash % shards.max(1))
 }
 
 fn undeliverable(recipient: &str, why: &Undeliverable) -> Reply {

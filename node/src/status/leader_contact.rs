@@ -62,7 +62,7 @@ impl LeaderContact {
     }
 
     async fn read_repeatedly(&self, client: &StoreClient) {
-        let shards = self.read_directory(client).await;
+        let first_shards = self.read_directory(client).await;
         let directory = async {
             loop {
                 sleep(INTERVAL).await;
@@ -71,6 +71,7 @@ impl LeaderContact {
         };
         let shard = async {
             let mut last = GroupId::new(1);
+            let mut shards = first_shards;
             loop {
                 match any_shard(last, shards, |shard| read_shard(client, shard)).await {
                     Ok(shard) => {
@@ -78,14 +79,20 @@ impl LeaderContact {
                         self.0.lock().shard = Some(Instant::now());
                         sleep(INTERVAL).await;
                     }
-                    Err(_) => sleep(RETRY_PAUSE).await,
+                    Err(_) => {
+                        // A shard that was added since may have a majority.
+                        if let Ok(Ok(in_use)) = timeout(SHARD_PATIENCE, client.shards_in_use()).await {
+                            shards = in_use.last().map_or(shards, |shard| shard.get());
+                        }
+                        sleep(RETRY_PAUSE).await;
+                    }
                 }
             }
         };
         tokio::join!(directory, shard);
     }
 
-    /// Reads from the directory group until that succeeds; returns the number of shards.
+    /// Reads from the directory group until that succeeds; returns the number of the first shards.
     async fn read_directory(&self, client: &StoreClient) -> u32 {
         loop {
             if let Ok(Some(cluster)) = client.read_as(queries::cluster(), RECENT).await {

@@ -60,10 +60,12 @@ impl AddressBooks {
     pub async fn prepare(&self, owner: BookOwner, uid: &str, text: &str) -> Result<Box<NewCard>, StoreError> {
         let mut card =
             Card { uid: uid.to_owned(), tag: tag_of(text, None), text: text.to_owned(), photo: None, domain: None };
-        if let (BookOwner::Account(_, tenant), Some((start, line))) = (owner, large_line(text))
+        if let (BookOwner::Account(place, tenant), Some((start, line))) = (owner, large_line(text))
             && let (Ok(offset), Ok(size_bytes)) = (start.try_into(), line.len().try_into())
         {
-            let mut sink = self.store.store().put(tenant, Vec::new(), Some((HEADER.len() + line.len()) as u64)).await?;
+            let size_hint_bytes = Some((HEADER.len() + line.len()) as u64);
+            let mut sink =
+                self.store.store().put_in(place.group, None, tenant, Vec::new(), size_hint_bytes, false).await?;
             sink.write(&[HEADER, line.as_bytes()].concat()).await?;
             card.photo = Some(Photo { offset, size_bytes, content: sink.finish().await?.message });
             card.text.replace_range(start..start + line.len(), "");

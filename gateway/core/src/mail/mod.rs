@@ -8,6 +8,7 @@ pub mod local_delivery;
 pub mod name;
 pub mod notice;
 pub mod quarantine;
+pub mod residency;
 pub mod signing;
 pub mod srs;
 pub mod unsubscribe;

@@ -3,7 +3,7 @@
 //! They go directly into the INBOX of an account, not along its forwarding, which an intruder may have set.
 
 use securanet_model::{
-    AccountId, Address, Command, DomainName, Reply, ReversePath, StoreError, TenantId, UnixMillis,
+    AccountId, Address, Command, DomainName, GroupId, Reply, ReversePath, StoreError, TenantId, UnixMillis,
     content::NewMessage,
     delivery::{FanOut, FanOutTarget},
     directory::{Account, Destinations, DirectoryQuery, ForwardingTarget, LocalRecipient, Resolution},
@@ -70,21 +70,27 @@ impl Notice {
     async fn copy(&self, client: &StoreClient, account: &LocalRecipient) -> Result<FanOut, StoreError> {
         let prefix = recipient_prefix(&ReversePath::Null, &account.address);
         let to = vec![deliver_to(account, &prefix, Some(once_key(&self.id, account.account)))];
-        let message = self.put(client, account.tenant, &account.address).await?;
+        let message = self.put(client, account.group, account.tenant, &account.address).await?;
         Ok(FanOut { message, sender: ReversePath::Null, targets: vec![FanOutTarget { group: account.group, to }] })
     }
 
     async fn outbound(&self, client: &StoreClient, target: &ForwardingTarget) -> Result<Outbound, StoreError> {
         let to = &target.address;
         let route = client.exchange_routes(std::slice::from_ref(target)).await?.pop().flatten();
-        let message = self.put(client, target.tenant, to).await?;
+        let message = self.put(client, target.group, target.tenant, to).await?;
         let mut outbound = report(message, to, &format!("{} {to}", self.id));
         outbound.recipients[0].destination = destination_of(to, route.as_deref());
         outbound.options.eight_bit = !self.text.is_ascii();
         Ok(outbound)
     }
 
-    async fn put(&self, client: &StoreClient, tenant: TenantId, to: &Address) -> Result<NewMessage, StoreError> {
+    async fn put(
+        &self,
+        client: &StoreClient,
+        group: GroupId,
+        tenant: TenantId,
+        to: &Address,
+    ) -> Result<NewMessage, StoreError> {
         let Self { domain, subject, text, .. } = self;
         let message = format!(
             "From: Mail system <postmaster@{domain}>\nTo: {to}\nSubject: {subject}\nDate: {}\nMessage-ID: <{}@{domain}>\n\
@@ -93,7 +99,7 @@ impl Notice {
             date_time(clock::now()),
             request_id(),
         );
-        let mut sink = client.store().put(tenant, Vec::new(), None).await?;
+        let mut sink = client.store().put_in(group, None, tenant, Vec::new(), None, false).await?;
         sink.write(message.replace('\n', "\r\n").as_bytes()).await?;
         Ok(sink.finish().await?.message)
     }
@@ -125,11 +131,7 @@ pub fn report(message: NewMessage, to: &Address, id: &str) -> Outbound {
 ///
 /// # Errors
 /// [`StoreError`], also if the queue is full.
-pub async fn accept(
-    client: &StoreClient,
-    group: securanet_model::GroupId,
-    acceptance: Acceptance,
-) -> Result<(), StoreError> {
+pub async fn accept(client: &StoreClient, group: GroupId, acceptance: Acceptance) -> Result<(), StoreError> {
     match client.execute_one(group, Command::Outbound(OutboundCommand::Accept(Box::new(acceptance)))).await?.0 {
         Reply::Outbound(OutboundReply::Accepted(_)) => Ok(()),
         other => Err(StoreError::Unavailable(format!("the queue has refused the message: {other:?}"))),

@@ -1,10 +1,11 @@
-//! Upkeep of the quarantine: deletes old messages unless the cluster is paused, and sends each recipient at most one
-//! notice a day.
+//! Upkeep of the quarantines: deletes old messages unless the cluster is paused, and sends each recipient at most one
+//! notice a day from each.
 
 use std::{fmt::Write, time::Duration};
 
+use futures::future::join_all;
 use securanet_model::{
-    Freshness, StoreError,
+    Freshness, GroupId, StoreError,
     directory::Account,
     queries::{self, QuarantineDue},
     screening::{GROUP, ScreeningCommand, ScreeningReply, Unannounced},
@@ -24,29 +25,48 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Does the work that is due while `is_leader` holds; never returns.
 pub async fn maintain(client: &StoreClient, is_leader: impl Fn() -> bool) {
+    maintain_led(client, |_| is_leader()).await;
+}
+
+/// Does the work that is due in each quarantine while `is_leader` holds for its shard; never returns.
+pub async fn maintain_led(client: &StoreClient, is_leader: impl Fn(GroupId) -> bool) {
+    let mut quarantines = vec![GROUP];
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if !is_leader() {
-            metric::quarantine_bytes(0);
+        match client.quarantines().await {
+            Ok(present) => quarantines = present,
+            Err(error) => tracing::debug!(%error, "layout not read, upkeep of the known quarantines only"),
         }
-        while is_leader() && client.supports_screening(GROUP) {
-            match step(client).await {
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(error) => tracing::info!(%error, "upkeep of the quarantine postponed"),
-            }
-            break;
+        let mut upkeeps = Vec::new();
+        for group in &quarantines {
+            upkeeps.push(keep_up(client, *group, &is_leader));
         }
+        // Each has its own limit, so the fullest one is what an alert must see.
+        metric::quarantine_bytes(join_all(upkeeps).await.into_iter().max().unwrap_or(0));
     }
 }
 
+/// Returns the size of the quarantine; 0 if another node maintains it.
+async fn keep_up(client: &StoreClient, group: GroupId, is_leader: &impl Fn(GroupId) -> bool) -> u64 {
+    let mut size_bytes = 0;
+    while is_leader(group) && client.supports_screening(group) {
+        match step(client, group, &mut size_bytes).await {
+            Ok(true) => continue,
+            Ok(false) => {}
+            Err(error) => tracing::info!(%error, %group, "upkeep of the quarantine postponed"),
+        }
+        break;
+    }
+    size_bytes
+}
+
 /// Returns whether it has sent notices, so that more may be due.
-async fn step(client: &StoreClient) -> Result<bool, StoreError> {
+async fn step(client: &StoreClient, group: GroupId, last_size_bytes: &mut u64) -> Result<bool, StoreError> {
     let QuarantineDue { has_expired, notices, size_bytes } =
-        client.read_group(GROUP, queries::quarantine_due(clock::now()), Freshness::Any).await?;
-    metric::quarantine_bytes(size_bytes);
+        client.read_group(group, queries::quarantine_due(clock::now()), Freshness::Any).await?;
+    *last_size_bytes = size_bytes;
     if has_expired && !client.is_paused(Freshness::Any).await? && !client.is_paused(Freshness::Now).await? {
-        client.screening(GROUP, ScreeningCommand::Expire).await?;
+        client.screening(group, ScreeningCommand::Expire).await?;
     }
     let mut has_sent = false;
     for due in notices {
@@ -56,7 +76,7 @@ async fn step(client: &StoreClient) -> Result<bool, StoreError> {
         };
         let until = due.messages.iter().map(|message| message.record.at).max().filter(|_| !due.more);
         let announce = ScreeningCommand::Announce(due.account, until.unwrap_or_else(clock::now), fan_out);
-        has_sent |= client.screening(GROUP, announce).await? == ScreeningReply::Done;
+        has_sent |= client.screening(group, announce).await? == ScreeningReply::Done;
     }
     Ok(has_sent)
 }

@@ -1,11 +1,11 @@
 //! Holds and releases the outbound mail of an account that seems to be compromised.
 //!
-//! What it submits is queued in its shard. What it forwards may be queued in any shard. One that is unavailable does not
-//! keep a measure from the others.
+//! What it submits is queued in its shard, and stays there when the account moves. What it forwards may be queued in
+//! any shard. One that is unavailable does not keep a measure from the others.
 
 use futures::future::join_all;
 use securanet_model::{
-    Command, Freshness, GroupId, Reply, StoreError, UnixMillis,
+    Command, Epoch, Freshness, GroupId, Reply, StoreError, UnixMillis,
     directory::Account,
     level::Level,
     outbound::{Action, Filter, ItemView, Origin, OutboundCommand, OutboundReply, RecipientId},
@@ -103,7 +103,8 @@ pub async fn operate(client: &StoreClient, account: &Account, action: &Action) -
     join_all(each).await.into_iter().sum()
 }
 
-/// Calls `each` with the unfinished messages that an account has submitted, newest first.
+/// Calls `each` with the unfinished messages that an account has submitted: those of its own shard first, and in
+/// each shard the newest.
 ///
 /// # Errors
 /// [`StoreError`].
@@ -112,12 +113,16 @@ pub async fn visit_mail(
     account: &Account,
     mut each: impl FnMut(ItemView),
 ) -> Result<(), StoreError> {
-    let submitted = |item: ItemView| {
+    let mut submitted = |item: ItemView| {
         if item.origin == Origin::Account(account.id) {
             each(item);
         }
     };
-    visit_shard(client, account.group, account, submitted).await
+    if account.epoch == Epoch::new(0) {
+        return visit_shard(client, account.group, account, submitted).await;
+    }
+    // The account has moved, and its former shards finish what they have queued.
+    visit_all_mail(client, account, |_, item| submitted(item)).await
 }
 
 /// Calls `each` with the unfinished messages that an account has submitted or forwarded, and their shards. Those of its
@@ -138,8 +143,7 @@ pub async fn visit_all_mail(
 
 /// All shards, that of the account first.
 async fn shards(client: &StoreClient, account: &Account) -> Result<Vec<GroupId>, StoreError> {
-    let cluster = client.read_cluster().await?;
-    let others = (1..=cluster.shards).map(GroupId::new).filter(|shard| *shard != account.group);
+    let others = client.shards_in_use().await?.into_iter().filter(|shard| *shard != account.group);
     Ok([account.group].into_iter().chain(others).collect())
 }
 

@@ -1,15 +1,23 @@
 //! Logs messages that were not simply delivered, and stores their records for `securanet trace` in the background, so that
 //! a rejection needs no majority. Records that do not fit the buffer are only in the log.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use securanet_model::screening::{GROUP, ROWS_MAX, Record, ScreeningCommand};
+use securanet_model::{
+    GroupId,
+    screening::{GROUP, ROWS_MAX, Record, ScreeningCommand},
+};
 use tokio::{sync::Notify, time::sleep};
 
 use super::Protection;
-use crate::{metric, store::client::StoreClient};
+use crate::{mail::residency, metric, store::client::StoreClient};
 
+/// Records without a shard yet, and records for each shard.
 const WAITING_MAX: usize = 10_000;
 /// Pause after a command, so that a flood of spam causes few of them; and after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -17,30 +25,86 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Recorder {
-    waiting: Mutex<VecDeque<Record>>,
+    /// Each with the shards of the message's local sender and recipients.
+    waiting: Mutex<Vec<(Vec<GroupId>, Record)>>,
     added: Notify,
+}
+
+/// The records for one shard. Each shard has its own, so that one without a majority delays no other.
+#[derive(Default)]
+struct Backlog {
+    records: VecDeque<Record>,
+    is_writing: bool,
 }
 
 impl Recorder {
     pub(super) async fn run(&self, client: &StoreClient) {
+        let mut backlogs: BTreeMap<GroupId, Backlog> = BTreeMap::new();
+        let mut writes = FuturesUnordered::new();
         loop {
-            let records: Vec<_> = self.waiting.lock().iter().take(ROWS_MAX).cloned().collect();
-            let count = records.len();
-            if count == 0 {
-                self.added.notified().await;
-            } else if client.screening(GROUP, ScreeningCommand::Record(records)).await.is_ok() {
-                self.waiting.lock().drain(..count);
-                sleep(PAUSE).await;
-            } else {
-                sleep(RETRY_PAUSE).await;
+            for (group, backlog) in &mut backlogs {
+                if !backlog.is_writing && !backlog.records.is_empty() {
+                    backlog.is_writing = true;
+                    let count = backlog.records.len().min(ROWS_MAX);
+                    writes.push(write(client, *group, backlog.records.drain(..count).collect()));
+                }
             }
+            tokio::select! {
+                placed = self.take(client) => {
+                    for (group, record) in placed {
+                        let records = &mut backlogs.entry(group).or_default().records;
+                        if records.len() < WAITING_MAX {
+                            records.push_back(record);
+                        }
+                    }
+                }
+                Some(group) = writes.next() => backlogs.entry(group).or_default().is_writing = false,
+            }
+        }
+    }
+
+    /// Waits for records whose shard is known. None is lost if the future is dropped.
+    async fn take(&self, client: &StoreClient) -> Vec<(GroupId, Record)> {
+        let is_common = |parties: &[GroupId]| parties.is_empty() || parties.contains(&GROUP);
+        loop {
+            if self.waiting.lock().is_empty() {
+                self.added.notified().await;
+                continue;
+            }
+            let needs_layout = self.waiting.lock().iter().any(|(parties, _)| !is_common(parties));
+            let layout = if needs_layout { client.layout().await.ok() } else { None };
+            let mut placed = Vec::new();
+            self.waiting.lock().retain(|(parties, record)| {
+                let by_layout = || residency::records(layout.as_deref()?, parties);
+                let group = if is_common(parties) { Some(GROUP) } else { by_layout() };
+                placed.extend(group.map(|group| (group, record.clone())));
+                group.is_none()
+            });
+            if !placed.is_empty() {
+                return placed;
+            }
+            sleep(RETRY_PAUSE).await;
         }
     }
 }
 
+/// Repeats the command until the shard has the records; returns the shard.
+async fn write(client: &StoreClient, group: GroupId, records: Vec<Record>) -> GroupId {
+    while client.screening(group, ScreeningCommand::Record(records.clone())).await.is_err() {
+        sleep(RETRY_PAUSE).await;
+    }
+    sleep(PAUSE).await;
+    group
+}
+
 impl Protection {
-    /// Logs, counts and stores what has happened to a message.
+    /// Logs, counts and stores what has happened to a message of no restricted placement.
     pub fn record(&self, record: Record) {
+        self.record_for(Vec::new(), record);
+    }
+
+    /// Logs, counts and stores what has happened to a message whose local sender and recipients are in these shards.
+    pub fn record_for(&self, parties: Vec<GroupId>, record: Record) {
         for decision in &record.decisions {
             metric::screened(decision.action.name(), &decision.check);
             tracing::info!(
@@ -51,7 +115,7 @@ impl Protection {
         }
         let mut waiting = self.recorder.waiting.lock();
         if waiting.len() < WAITING_MAX {
-            waiting.push_back(record);
+            waiting.push((parties, record));
             self.recorder.added.notify_one();
         }
     }

@@ -243,7 +243,7 @@ impl TlsReporter {
         };
         let sum: u32 = report_message.domain.as_str().bytes().map(u32::from).sum();
         let group = GroupId::new(1 + sum % cluster.shards.max(1));
-        let mut sink = self.client.store().put(TENANT, Vec::new(), None).await?;
+        let mut sink = self.client.store().put_in(group, None, TENANT, Vec::new(), None, false).await?;
         sink.write(report_message.text().as_bytes()).await?;
         let message = sink.finish().await?.message;
         let recipient = OutboundRecipient {

@@ -213,7 +213,8 @@ async fn compose(
         }
     };
     let Some(report) = Report::new(view, positions, notice, &core.names, core.now()) else { return Ok(None) };
-    let (message, written) = write(core, queue, view.item, tenant, &report).await?;
+    let original = original(core, queue, view.item).await?;
+    let (message, written) = write(core, queue, original, tenant, &report).await?;
     Ok(Some(match sender {
         Sender::Local(address, found) => to_local_sender(core, (tenant, message), found, &address, &written).await?,
         Sender::Remote(address) => Acceptance {
@@ -227,12 +228,11 @@ async fn compose(
 async fn write(
     core: &Core,
     queue: &Queue,
-    item: u64,
+    original: Option<Box<dyn Content>>,
     tenant: TenantId,
     report: &Report<'_>,
 ) -> Result<(Ingested, Written), StoreError> {
-    let original = original(core, queue, item).await?;
-    let mut sink = core.client.store().put(tenant, Vec::new(), None).await?;
+    let mut sink = core.client.store().put_in(queue.group(), None, tenant, Vec::new(), None, false).await?;
     let written = report.write(original.as_deref(), &mut *sink).await?;
     Ok((sink.finish().await?, written))
 }
@@ -263,8 +263,22 @@ async fn for_postmaster(
     };
     let to = (core.now(), &postmaster);
     let report = Report::to_postmaster(view, positions, Notice::Failure, &core.names, to);
-    let (message, written) = write(core, queue, view.item, tenant, &report).await?;
+    let may_enclose = may_leave(core, queue, &found).await?;
+    let original = if may_enclose { original(core, queue, view.item).await? } else { None };
+    let (message, written) = write(core, queue, original, tenant, &report).await?;
     to_local_sender(core, (tenant, message), found, &postmaster, &written).await.map(Some)
+}
+
+/// Whether the queue's mail may be stored for these destinations, which are neither its sender nor its recipients.
+async fn may_leave(core: &Core, queue: &Queue, found: &Destinations) -> Result<bool, StoreError> {
+    let of_accounts = found.accounts.iter().map(|account| account.group);
+    let groups: Vec<_> = of_accounts.chain(found.onward.iter().map(|onward| onward.group)).collect();
+    for group in groups {
+        if !core.client.may_copy(queue.group(), group).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The tenant that owns a DSN to local addresses.

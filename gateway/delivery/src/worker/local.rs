@@ -279,7 +279,14 @@ impl Delivery<'_> {
         let start = content.read(0..size.min(TRACE_BYTES_MAX)).await?;
         let trace = &start[..trace_bytes(&start)];
         let skipped_bytes = trace.len() as u64;
-        let sink = self.core.client.store().put(tenant, trace.to_vec(), Some(size - skipped_bytes)).await?;
+        // The queue's shard has the message already, so its sites may store it for any recipient.
+        let group = self.job.handle.group;
+        let sink = self
+            .core
+            .client
+            .store()
+            .put_in(group, None, tenant, trace.to_vec(), Some(size - skipped_bytes), false)
+            .await?;
         Pieces::after(content, skipped_bytes).store_in(sink).await
     }
 }

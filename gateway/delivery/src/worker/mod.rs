@@ -1,10 +1,10 @@
 //! The outbound worker: takes due recipients from the queues of all groups, delivers the messages and records the
 //! results.
 //!
-//! There is one worker per process, for all shard groups. Each group has a task that polls the queue and takes
-//! recipients ([`group`]), one that commits intents ([`intents`]) and one that commits results ([`results`]). One
-//! task opens connections, as many as the [`scheduler`] allows, and each connection is a task ([`attempt`]).
-//! [`Worker::run`] owns and joins all of them.
+//! There is one worker per process, for all shard groups, also those that are added later ([`shards`]).
+//! Each group has a task that polls the queue and takes recipients ([`group`]), one that commits intents ([`intents`])
+//! and one that commits results ([`results`]). One task opens connections, as many as the [`scheduler`] allows, and
+//! each connection is a task ([`attempt`]). [`Worker::run`] owns and joins all of them.
 //!
 //! # Guarantees
 //!
@@ -45,6 +45,7 @@ mod schedule;
 mod scheduler;
 mod sending;
 mod settings;
+mod shards;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -62,29 +63,26 @@ use securanet_gateway::{
     model::{
         GroupId, UnixMillis,
         outbound::{ItemView, Origin, Taken, WorkerId},
-        queries,
     },
     protection::Protection,
     store::{BoxFuture, client::StoreClient},
 };
 use tokio::{
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, watch},
     task::JoinSet,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 pub use self::settings::WorkerSettings;
 use self::{
     destination::{QueuedJob, SessionEnd},
-    group::{Handle, QueueChannels},
-    intents::IntentWriter,
+    group::Handle,
     job::{DeliveryJob, Heads, Verdict},
     lease::Lease,
     network::{Network, SmtpNetwork},
-    queue::Queue,
-    results::ResultWriter,
     schedule::Schedules,
     scheduler::{Offered, Scheduler},
+    shards::ShardTasks,
     tls_optional::TLS_OPTIONAL_PREFIX,
     uplink::{Change, Sign, Uplink},
 };
@@ -97,8 +95,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long recipients are left to a worker in the group's preferred site; longer than that worker needs to take them.
 const LEFT_FOR: Duration = Duration::from_secs(2);
-/// Interval between requests for the number of shards while the directory group does not respond.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Delivers outbound mail.
 pub struct Worker {
@@ -202,21 +198,9 @@ impl Worker {
 
     async fn run_until(self, shutdown: Shutdown) {
         let core = Arc::new(Core::new(self.parts, shutdown));
-        let Some(shards) = core.shards().await else { return };
-        let mut groups = JoinSet::new();
-        let mut writers = JoinSet::new();
-        for shard in 1..=shards {
-            let handle = Arc::new(Handle::new(GroupId::new(shard)));
-            let (results, outcomes) = mpsc::channel(results::CHANNEL_CAPACITY);
-            let (intents, dots) = mpsc::channel(intents::CHANNEL_CAPACITY);
-            let queue = Queue::new(core.client.clone(), handle.group);
-            writers.spawn(intents::run(core.clone(), IntentWriter::new(queue.clone(), dots)));
-            writers.spawn(results::run(core.clone(), ResultWriter::new(handle.clone(), queue, outcomes)));
-            groups.spawn(group::run(core.clone(), handle, QueueChannels { results, intents }));
-        }
-        tracing::info!(shards, "outbound delivery started");
-        let sessions = core.clone().open_sessions().await;
-        core.stop(groups, sessions, writers).await;
+        let mut tasks = ShardTasks::default();
+        let (sessions, ()) = tokio::join!(core.clone().open_sessions(), tasks.follow(&core));
+        core.stop(tasks.groups, sessions, tasks.writers).await;
     }
 }
 
@@ -251,26 +235,6 @@ impl Core {
     /// How long due recipients of a group are left to another node.
     fn delay_for(&self, group: GroupId) -> Duration {
         if (self.prefers)(group) { Duration::ZERO } else { LEFT_FOR }
-    }
-
-    /// The number of shard groups; `None` if the node drains before the directory group responds.
-    async fn shards(&self) -> Option<u32> {
-        loop {
-            let asked = self.client.read(queries::cluster());
-            let answered = tokio::select! {
-                answered = asked => answered,
-                () = self.shutdown.draining() => return None,
-            };
-            match answered {
-                Ok(Some(cluster)) => return Some(cluster.shards),
-                Ok(None) => {}
-                Err(error) => tracing::debug!(%error, "directory group not available yet, retrying"),
-            }
-            tokio::select! {
-                () = sleep(ASK_AGAIN) => {}
-                () = self.shutdown.draining() => return None,
-            }
-        }
     }
 
     /// Opens connections until the node drains; returns the open ones.

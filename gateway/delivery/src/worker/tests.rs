@@ -7,6 +7,7 @@ mod local;
 mod network;
 mod operator;
 mod restart;
+mod shards;
 mod store;
 mod timers;
 mod tls_optional;

@@ -12,10 +12,10 @@ use securanet_gateway::{
         local_delivery::{SPAM_FIELD, forwarding_key},
     },
     model::{
-        StoreError, TenantId,
+        GroupId, StoreError, TenantId,
         directory::{DirectoryQuery, Resolution},
         outbound::{Acceptance, ItemView, Notify, Origin, Outbound, OutboundRecipient, RecipientId, RecipientView},
-        screening::{Action, Copies, Decision, GROUP, Quarantined, Record, ScreeningCommand, ScreeningReply},
+        screening::{Action, Copies, Decision, Quarantined, Record, ScreeningCommand, ScreeningReply},
     },
     store::Content,
 };
@@ -74,9 +74,10 @@ impl<'a> Unwanted<'a> {
             content => content?,
         };
         let message = self.description(id, &outgoing::header(&*content, HEADER_BYTES_MAX).await?, &failed);
-        let outbound = vec![self.copy(&*content, tenant, &failed).await?];
+        let quarantine = self.core.client.quarantine_for(&[group]).await?;
+        let outbound = vec![self.copy(&*content, quarantine, tenant, &failed).await?];
         let copies = Copies { acceptances: vec![Acceptance { fan_out: Vec::new(), outbound }], fields: self.fields };
-        match self.core.client.screening(GROUP, ScreeningCommand::Quarantine(Box::new((message, copies)))).await? {
+        match self.core.client.screening(quarantine, ScreeningCommand::Quarantine(Box::new((message, copies)))).await? {
             ScreeningReply::Done => {
                 tracing::info!(%group, mail, id = format!("{id:016x}"), "spam not forwarded, quarantined; no DSN sent");
                 Ok(())
@@ -98,10 +99,16 @@ impl<'a> Unwanted<'a> {
     async fn copy(
         &self,
         content: &dyn Content,
+        quarantine: GroupId,
         tenant: TenantId,
         failed: &[&RecipientView],
     ) -> Result<Outbound, StoreError> {
-        let sink = self.core.client.store().put(tenant, Vec::new(), Some(content.size_bytes())).await?;
+        let sink = self
+            .core
+            .client
+            .store()
+            .put_in(quarantine, None, tenant, Vec::new(), Some(content.size_bytes()), false)
+            .await?;
         let stored = Pieces::all(content).store_in(sink).await?;
         let mut options = self.view.options.clone();
         // A release comes later than any deadline of the sender.

@@ -226,8 +226,9 @@ impl<'a> Appending<'a> {
         let bytes = header.bytes;
         let store = self.account.store.store();
         let origin = Origin::account(&self.account.login.account.address);
-        let mut sink: Box<dyn ContentSink> =
-            store.put_deferred(&origin, self.account.tenant(), Vec::new(), Some(bytes)).await?;
+        let mut sink: Box<dyn ContentSink> = store
+            .put_in(self.account.login.place.group, Some(&origin), self.account.tenant(), Vec::new(), Some(bytes), true)
+            .await?;
         let mut line_endings = LineEndings::default();
         while *left > 0 {
             let chunk = session.literal((*left).min(CHUNK_BYTES)).await?;

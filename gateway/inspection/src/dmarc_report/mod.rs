@@ -145,11 +145,12 @@ impl Reporter {
     }
 
     async fn send(&self, counts: &DmarcCounts, recipients: &[Address]) -> Result<(), StoreError> {
-        let shards = u32::try_from(self.client.store().levels().groups().len()).unwrap_or(0).saturating_sub(1).max(1);
+        // Only the first shards: they are not restricted, and a repeated report must meet its duplicate key.
+        let shards = self.client.read_cluster().await?.shards.max(1);
         let group = GroupId::new(1 + counts.domain.as_str().bytes().map(u32::from).sum::<u32>() % shards);
         for to in recipients {
             let text = document::message(counts, &self.organization, &self.from, to);
-            let mut sink = self.client.store().put(TENANT, Vec::new(), None).await?;
+            let mut sink = self.client.store().put_in(group, None, TENANT, Vec::new(), None, false).await?;
             sink.write(text.map_err(|error| StoreError::Internal(error.to_string()))?.as_bytes()).await?;
             let id = format!("DMARC report {} {} {to}", counts.day, counts.domain);
             let outbound = vec![notice::report(sink.finish().await?.message, to, &id)];

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use securanet_gateway::{
     clock,
     model::{
@@ -24,8 +25,16 @@ pub(super) async fn run(client: &StoreClient, filters: &[Arc<Filter>]) {
     }
     loop {
         sleep(INTERVAL).await;
-        let shards = client.store().levels().groups().len().saturating_sub(1);
-        for group in (1..).take(shards).map(GroupId::new).filter(|group| client.supports_screening(*group)) {
+        let shards = match client.shards_in_use().await {
+            Ok(shards) => shards,
+            Err(error) => {
+                tracing::info!(%error, "training of the spam filter postponed");
+                continue;
+            }
+        };
+        // Concurrently, so that shards that cannot be reached do not add up their timeouts.
+        let due = join_all(shards.into_iter().map(|group| if_due(client, group))).await;
+        for group in due.into_iter().flatten() {
             if let Err(error) = train_shard(client, group, &filters).await {
                 tracing::info!(%error, %group, "training of the spam filter postponed");
             }
@@ -33,10 +42,19 @@ pub(super) async fn run(client: &StoreClient, filters: &[Arc<Filter>]) {
     }
 }
 
-async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filter>]) -> Result<(), StoreError> {
-    if !client.read_group(group, queries::training_due(clock::now()), Freshness::Any).await? {
-        return Ok(());
+/// The shard, if it has jobs that are due.
+async fn if_due(client: &StoreClient, group: GroupId) -> Option<GroupId> {
+    if !client.supports_screening(group) {
+        return None;
     }
+    let is_due = client.read_group(group, queries::training_due(clock::now()), Freshness::Any).await;
+    is_due
+        .inspect_err(|error| tracing::info!(%error, %group, "training of the spam filter postponed"))
+        .ok()?
+        .then_some(group)
+}
+
+async fn train_shard(client: &StoreClient, group: GroupId, filters: &[&Arc<Filter>]) -> Result<(), StoreError> {
     let ScreeningReply::Taken(jobs) = client.screening(group, ScreeningCommand::TakeTraining).await? else {
         return Ok(());
     };

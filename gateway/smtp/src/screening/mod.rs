@@ -20,8 +20,9 @@ use securanet_gateway::{
     },
     model::{
         GroupId, ReversePath, SpecialUse,
+        level::Level,
         protection::Activity,
-        screening::{Action, Decision, JUNK_FOLDER, Record},
+        screening::{Action, Decision, GROUP, JUNK_FOLDER, Record},
     },
     protection::{Protection, Scopes, Settings},
 };
@@ -89,7 +90,7 @@ impl Screening<'_> {
         let decisions =
             [division.refused, division.quarantined, division.delivered].map(|part| part.decisions).concat();
         if !decisions.is_empty() {
-            self.protection.record(self.record(&heading, decisions));
+            self.protection.record_for(self.envelope.parties(), self.record(&heading, decisions));
         }
         committed
     }
@@ -238,6 +239,10 @@ impl Screening<'_> {
     /// Whether all groups know Junk and the header fields of outbound mail.
     fn is_supported(&self) -> bool {
         let store = &self.commit.smtp.store;
+        // A shard that is being added has a low level at first, but gets no mail before it has the directory's.
+        if store.store().level(GroupId::DIRECTORY) >= Level::PLACEMENTS && store.supports_screening(GROUP) {
+            return true;
+        }
         let groups = store.store().levels().groups().len().max(1);
         (0..).take(groups).all(|group| store.supports_screening(GroupId::new(group)))
     }

@@ -5,7 +5,7 @@ use securanet_gateway::{
     model::{
         StoreError, TenantId,
         content::Ingested,
-        screening::{Action, Copies, GROUP, Quarantined, ScreeningCommand, ScreeningReply},
+        screening::{Action, Copies, Quarantined, ScreeningCommand, ScreeningReply},
     },
 };
 
@@ -41,7 +41,12 @@ impl Screening<'_> {
             fields: info.outbound_fields.to_owned(),
         };
         let id = message.id;
-        match self.commit.smtp.store.screening(GROUP, ScreeningCommand::Quarantine(Box::new((message, copies)))).await {
+        let store = &self.commit.smtp.store;
+        let reply = match store.quarantine_for(&envelope.parties()).await {
+            Ok(group) => store.screening(group, ScreeningCommand::Quarantine(Box::new((message, copies)))).await,
+            Err(error) => Err(error),
+        };
+        match reply {
             Ok(ScreeningReply::Done) => {
                 part.decisions.iter_mut().for_each(|decision| decision.result += &format!("; quarantine id {id:016x}"));
                 self.commit.queued()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use securanet_gateway::{
     mail::inspection::{Edits, EnvelopeChange, Finding, Rule},
     model::{
-        Address, StoreError, TenantId,
+        Address, GroupId, StoreError, TenantId,
         content::{HeaderChange, Ingested},
         directory::ForwardingTarget,
         queries,
@@ -120,8 +120,11 @@ impl Editor<'_> {
                 );
             }
         }
-        let tenants = &edited.as_ref().map_or(envelope, |edited| &edited.envelope).tenants;
+        let present = edited.as_ref().map_or(envelope, |edited| &edited.envelope);
+        let tenants = &present.tenants;
         if received.edits.is_body_replaced || tenants.len() > envelope.tenants.len() {
+            let group =
+                present.content_group().or_else(|| envelope.content_group()).ok_or_else(store_error::no_commit)?;
             let changes = received.stored.changes.clone();
             let mut messages = self.commit.finish(std::mem::take(&mut received.stored)).await?;
 
@@ -129,12 +132,14 @@ impl Editor<'_> {
                 match messages.iter_mut().find(|(of, _)| *of == tenant) {
                     // A milter may write another body at each attempt, so a duplicate is recognised by the client's.
                     Some((_, message)) if received.edits.is_body_replaced => {
-                        let new = self.store_again(tenant, &received.trace, &received.edits, &changes).await?;
+                        let new = self.store_again(group, tenant, &received.trace, &received.edits, &changes).await?;
                         *message = Ingested { duplicate_key: message.duplicate_key, ..new };
                     }
                     Some(_) => {}
-                    None => messages
-                        .push((tenant, self.store_again(tenant, &received.trace, &received.edits, &changes).await?)),
+                    None => messages.push((
+                        tenant,
+                        self.store_again(group, tenant, &received.trace, &received.edits, &changes).await?,
+                    )),
                 }
             }
             received.stored.finished = messages;
@@ -146,6 +151,7 @@ impl Editor<'_> {
     /// Stores the content that the filters have held. One copy at a time fits into the client's share of the store's memory.
     async fn store_again(
         &self,
+        group: GroupId,
         tenant: TenantId,
         trace: &[u8],
         edits: &Edits,
@@ -155,7 +161,8 @@ impl Editor<'_> {
         let size_bytes = content.iter().map(|piece| piece.len() as u64).sum();
         let writing = async {
             let store = self.commit.smtp.store.store();
-            let mut sink = store.put_for(&self.origin, tenant, trace.to_vec(), Some(size_bytes)).await?;
+            let mut sink =
+                store.put_in(group, Some(&self.origin), tenant, trace.to_vec(), Some(size_bytes), false).await?;
             for piece in content {
                 for bytes in piece.chunks(PIECE_BYTES) {
                     sink.write(bytes).await?;

@@ -172,6 +172,7 @@ impl Conversation {
             inspection,
             filtering,
             origin: self.origin(),
+            group: envelope.content_group(),
             tenants: if refusal.is_some() { &[] } else { &envelope.tenants },
             trace,
             size_bytes: envelope.mail.size_bytes,

@@ -94,7 +94,7 @@ impl Conversation {
             let domain =
                 if let ForwardPath::Address(address) = &rcpt.recipient { Some(address.domain().clone()) } else { None };
             let stage = Stage::Recipient(rcpt.recipient.to_string(), domain);
-            self.pass(envelope, stage).await.map_or(Ok(()), Err)?;
+            self.pass_for(envelope, stage, Some(&accepted)).await.map_or(Ok(()), Err)?;
         }
         if matches!(accepted, Accepted::Remote { .. }) {
             self.note(envelope, Activity::ExternalRecipients);
@@ -104,6 +104,11 @@ impl Conversation {
 
     /// Passes a command to the filters; returns the reply if one refuses it.
     pub(super) async fn pass(&mut self, envelope: &mut Envelope, stage: Stage) -> Option<Reply> {
+        self.pass_for(envelope, stage, None).await
+    }
+
+    /// `recipient`: that of RCPT, which is not in the envelope yet.
+    async fn pass_for(&mut self, envelope: &mut Envelope, stage: Stage, recipient: Option<&Accepted>) -> Option<Reply> {
         let verdict = Verdict::of_filter(envelope.filtering.as_mut()?.stage(stage.clone()).await?);
         let all = || envelope.recipients.iter().map(|recipient| recipient.rcpt.recipient.to_string()).collect();
         let (id, to) = match stage {
@@ -114,10 +119,10 @@ impl Conversation {
         let reply = verdict.reply();
         // Without a Message-ID, only this id finds the record.
         let reply = reply.clone().with_text(format!("{} (id {id})", reply.text()));
-        self.smtp
-            .protection
-            .as_ref()
-            .inspect(|one| one.record(screening::record_of(&verdict, id, envelope, self.peer, to)));
+        if let Some(protection) = &self.smtp.protection {
+            let parties = recipient.map_or_else(|| envelope.parties(), |one| envelope.parties_among([one]));
+            protection.record_for(parties, screening::record_of(&verdict, id, envelope, self.peer, to));
+        }
         Some(reply)
     }
 

@@ -57,12 +57,12 @@ impl Submission {
             ReversePath::Address(address) => address,
             ReversePath::Null | ReversePath::Literal(_) => &user.address,
         };
-        let tenant = match self.tenant(sender).await? {
-            Some(tenant) => tenant,
-            None => self.tenant(&user.address).await?.unwrap_or(TENANT),
+        let (tenant, owner) = match self.tenant(sender).await? {
+            Some(tenant) => (tenant, sender),
+            None => (self.tenant(&user.address).await?.unwrap_or(TENANT), &user.address),
         };
         let name = format!("local user {}", user.uid);
-        let outlet = OutboundQueue { group: self.group(&name).await?, tenant, origin: Origin::Relay(name) };
+        let outlet = OutboundQueue { group: self.group(&name, owner).await?, tenant, origin: Origin::Relay(name) };
         let who = Principal::LocalUser { uid: user.uid, sender: sender.clone() };
         Ok(Submitter::new(self.store.clone(), who, outlet, Policies::of_device()))
     }

@@ -33,7 +33,13 @@ use self::{
     refusals::Refusals,
     submitter::{Policies, Principal, Submitter, covers},
 };
-use crate::{directory_cache::DirectoryCache, envelope::OutboundQueue, grammar::Reply, store_error};
+use crate::{
+    directory_cache::DirectoryCache,
+    envelope::OutboundQueue,
+    grammar::Reply,
+    recipients::{first_shard, hash_of},
+    store_error,
+};
 
 /// Timeout of all lookups for one sender; longer than a failover.
 const TIMEOUT: Duration = Duration::from_millis(limits::COMMIT_TIMEOUT_MILLIS);
@@ -164,8 +170,11 @@ impl Submission {
             return Ok(Err(sender_not_allowed(address).into()));
         };
         let Some(tenant) = self.tenant(address).await? else { return Ok(Err(sender_not_allowed(address).into())) };
-        let outbound_queue =
-            OutboundQueue { group: self.group(&grant.name).await?, tenant, origin: Origin::Relay(grant.name.clone()) };
+        let outbound_queue = OutboundQueue {
+            group: self.group(&grant.name, address).await?,
+            tenant,
+            origin: Origin::Relay(grant.name.clone()),
+        };
         let policies = Policies::of_device();
         let principal = Principal::Device { grant: Arc::new(grant), sender: address.clone() };
         Ok(Ok(Submitter::new(self.store.clone(), principal, outbound_queue, policies)))
@@ -188,13 +197,15 @@ impl Submission {
         Ok(self.store.read_nearby(queries::domain(address.domain().clone())).await?.map(|domain| domain.tenant))
     }
 
-    /// Devices have no shard: the mail of each grant is queued in a shard picked by its name.
-    async fn group(&self, name: &str) -> Result<GroupId, StoreError> {
-        let shards = *self.shards.get_or_try_init(|| self.ask_shards()).await?;
-        let hash = blake3::hash(name.as_bytes());
-        let mut first = [0; 4];
-        first.copy_from_slice(&hash.as_bytes()[..4]);
-        Ok(GroupId::new(1 + u32::from_be_bytes(first) % shards.max(1)))
+    /// Devices have no shard: the mail of each grant is queued in a shard picked by its name, within the sender's
+    /// placement if that is restricted.
+    async fn group(&self, name: &str, sender: &Address) -> Result<GroupId, StoreError> {
+        let hash = hash_of(name);
+        let shards = self.shards.get_or_try_init(|| self.ask_shards());
+        // Idle sessions must stay small.
+        let (shards, restricted) =
+            Box::pin(futures::future::try_join(shards, self.store.restricted_queue(sender, hash.into()))).await?;
+        Ok(restricted.unwrap_or_else(|| first_shard(hash, *shards)))
     }
 
     async fn ask_shards(&self) -> Result<u32, StoreError> {

@@ -15,6 +15,7 @@ mod progress;
 mod recipients;
 mod refusals;
 mod relay;
+mod residency;
 mod rfc3030;
 mod rfc3207;
 mod rfc5321;

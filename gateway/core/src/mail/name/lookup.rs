@@ -16,7 +16,7 @@ use securanet_model::{
 };
 
 use super::lookup_form;
-use crate::store::client::StoreClient;
+use crate::{mail::residency::with_queues, store::client::StoreClient};
 
 /// The nearest replica may answer.
 const NEAR: Freshness = Freshness::Within(DIRECTORY_LAG_MILLIS);
@@ -39,11 +39,11 @@ impl StoreClient {
         // Every query that resolves is answered like the one for the postmaster.
         let query = TypedQuery { query, ..queries::resolve_postmaster() };
         let found = self.resolve_exactly(query, &is_enough).await?;
-        let Some((address, form)) = forms else { return Ok(found) };
+        let Some((address, form)) = forms else { return with_queues(found) };
         if found == Resolution::Foreign || self.is_stored(&address, &found, NEAR).await? {
-            return Ok(found);
+            return with_queues(found);
         }
-        self.resolve_exactly(queries::resolve(form), &is_enough).await
+        with_queues(self.resolve_exactly(queries::resolve(form), &is_enough).await?)
     }
 
     async fn resolve_exactly(

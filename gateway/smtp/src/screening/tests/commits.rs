@@ -258,3 +258,16 @@ async fn submitted_malware_causes_a_notice_with_account_and_address() {
     let notice = String::from_utf8(site.store.contents().concat()).unwrap();
     assert!(notice.contains("Submitted by: ann@example.org\r\nFrom address: 192.0.2.7\r\n"), "{notice}");
 }
+
+#[tokio::test]
+async fn quarantine_of_restricted_recipients_is_in_the_first_shard_of_their_placement() {
+    let held = Rule::Fixed(Action::Quarantine, securanet_gateway::mail::inspection::Edits::NOT_MADE);
+    for (recipients, shard) in [("bob", 2_u32), ("cid bob", 4), ("bob ann", 1)] {
+        let mut site = Site::new();
+        site.store.add_restricted_shards(&["europe", "europe", "asia"]);
+        site.accounts[1].group = GroupId::new(3);
+        site.accounts[2].group = GroupId::new(4);
+        assert_eq!(site.receive(&mail(Service::Exchange, recipients, &[held])).await, "250");
+        assert_eq!(site.store.written_shards(), [shard], "{recipients}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use axum::{Json, extract::State, http::StatusCode, response::Response};
 use securanet_gateway::model::{
-    DomainName, Freshness, GroupId, TenantId,
+    DomainName, Freshness, TenantId,
     directory::{DirectoryCommand, DirectoryReply, Domain, Quota},
     queries,
 };
@@ -141,11 +141,10 @@ pub(crate) async fn show(
 
 /// Bytes and messages of a domain's accounts, summed over all shards.
 async fn usage(api: &Api, domain: &Domain) -> Result<(u64, u64), ApiError> {
-    let shards = api.shards().await?;
     let mut bytes = 0;
     let mut messages = 0;
-    for shard in 1..=shards {
-        let rows = api.client.read_group(GroupId::new(shard), queries::domain_usage(), Freshness::Now).await?;
+    for shard in api.client.shards_in_use().await? {
+        let rows = api.client.read_group(shard, queries::domain_usage(), Freshness::Now).await?;
         for row in rows.into_iter().filter(|row| row.domain == domain.id) {
             bytes += row.bytes;
             messages += row.messages;

@@ -96,7 +96,10 @@ pub(crate) async fn list(
     let after = listing.after.as_deref().map(HeldId::parse).transpose()?;
     let first = after.map_or(1, |after| after.queue.get());
     let mut views = Vec::new();
-    for queue in (first..=api.shards().await?).map(GroupId::new) {
+    for queue in api.client.shards_in_use().await? {
+        if queue.get() < first {
+            continue;
+        }
         let mut behind = after.filter(|after| after.queue == queue).map(|after| after.key);
         while views.len() < ROWS_MAX {
             let rows = page(&api, queue, behind, ROWS_MAX - views.len()).await?;
@@ -142,11 +145,27 @@ pub(crate) async fn release(
     let to = match release.to {
         Some(address) => {
             let location = location(&find(&api, &address).await?);
+            check_residency(&api, held, &address, location.group).await?;
             Some(HeldRedirect { group: location.group, account: location.account })
         }
         None => None,
     };
     decide(&api, &id, held.queue, QueueCommand::Release { held: held.key, to }).await
+}
+
+/// Refuses to redirect mail of a restricted placement to an account at other sites.
+async fn check_residency(api: &Api, held: HeldId, address: &str, to: GroupId) -> Result<(), ApiError> {
+    let shards = api.client.shards_in_use().await?;
+    if !shards.contains(&held.queue) || !shards.contains(&held.key.target) {
+        return Err(ApiError::not_found(format!("held recipient {held}")));
+    }
+    if api.client.may_copy(held.queue, to).await? || api.client.may_copy(held.key.target, to).await? {
+        return Ok(());
+    }
+    Err(ApiError::unprocessable(format!(
+        "the message is of a restricted placement, which does not allow that of {address}"
+    ))
+    .remedy("release it to an account of the same placement; `securanet shard list` shows the placements"))
 }
 
 /// Discards the mail of a held recipient.
@@ -161,7 +180,7 @@ pub(crate) async fn discard(
 }
 
 async fn decide(api: &Api, id: &str, queue: GroupId, command: QueueCommand) -> Result<StatusCode, ApiError> {
-    if !(1..=api.shards().await?).contains(&queue.get()) {
+    if !api.client.shards_in_use().await?.contains(&queue) {
         return Err(ApiError::not_found(format!("held recipient {id}")));
     }
     match api.client.queue(queue, command).await? {

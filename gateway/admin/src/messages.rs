@@ -203,7 +203,8 @@ fn flags(text: &str) -> Result<Flags, ApiError> {
 /// Streams the body into the store, which discards incomplete messages.
 async fn store_body(api: &Api, account: &Account, body: Body, bare_lf: bool) -> Result<Ingested, ApiError> {
     let store = api.client.store();
-    let mut sink = with_store_timeout(store.put(account.tenant, Vec::new(), None)).await??;
+    let mut sink =
+        with_store_timeout(store.put_in(account.group, None, account.tenant, Vec::new(), None, false)).await??;
     let mut endings = LineEndings::new(bare_lf);
     let mut frames = body.into_data_stream();
     while let Some(frame) = timeout(FRAME_TIMEOUT, frames.next()).await.map_err(|_| body_timeout())? {

@@ -1,10 +1,12 @@
-//! The quarantine, and the records of messages that were not simply delivered.
+//! The quarantine, and the records of messages that were not simply delivered. Restricted placements have their own;
+//! the routes show all as one.
 
 use std::time::Duration;
 
 use axum::{Json, extract::State, http::StatusCode};
+use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use securanet_gateway::model::{
-    Freshness, Query,
+    Freshness, GroupId, Query,
     queries::{self, ReleaseProgress, TypedQuery},
     screening::{Decision, GROUP, Quarantined, Record, ScreeningCommand, ScreeningReply},
 };
@@ -71,7 +73,7 @@ pub(crate) struct QuarantinedView {
     record: RecordView,
 }
 
-/// A page of the quarantine, oldest first.
+/// A page of the quarantine, oldest first; those of restricted placements follow.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct QuarantinePage {
     /// Up to 200 messages; none at the end.
@@ -97,7 +99,41 @@ pub(crate) struct Released {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
     #[serde(default)]
-    after: u64,
+    after: Cursor,
+}
+
+/// A position in the list. As text: the position in the common quarantine, or shard and position in another one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Cursor {
+    group: GroupId,
+    position: u64,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self { group: GROUP, position: 0 }
+    }
+}
+
+impl TryFrom<String> for Cursor {
+    type Error = std::num::ParseIntError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Ok(match text.split_once('-') {
+            Some((group, position)) => Self { group: GroupId::new(group.parse()?), position: position.parse()? },
+            None => Self { group: GROUP, position: text.parse()? },
+        })
+    }
+}
+
+impl std::fmt::Display for Cursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.group != GROUP {
+            write!(f, "{}-", self.group.get())?;
+        }
+        write!(f, "{}", self.position)
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -141,8 +177,9 @@ pub(crate) async fn records(
     QueryParams(RecordsQuery { message_id }): QueryParams<RecordsQuery>,
 ) -> Result<Json<Vec<RecordView>>, ApiError> {
     let bare = message_id.trim().trim_start_matches('<').trim_end_matches('>').to_owned();
-    let records = read(&api, queries::screening_records(bare)).await?;
-    Ok(Json(records.into_iter().map(RecordView::from).collect()))
+    let quarantines = api.client.quarantines().await?;
+    let reads = quarantines.into_iter().map(|group| read(&api, group, queries::screening_records(bare.clone())));
+    Ok(Json(try_join_all(reads).await?.into_iter().flatten().map(RecordView::from).collect()))
 }
 
 /// Lists quarantined messages.
@@ -153,9 +190,22 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(listing): QueryParams<ListQuery>,
 ) -> Result<Json<QuarantinePage>, ApiError> {
-    let (messages, next) = read(&api, queries::quarantine_page(listing.after)).await?;
-    let messages = messages.into_iter().map(QuarantinedView::from).collect();
-    Ok(Json(QuarantinePage { messages, next: next.to_string() }))
+    let mut next = listing.after;
+    for group in api.client.quarantines().await? {
+        if group < listing.after.group {
+            continue;
+        }
+        let after = if group == listing.after.group { listing.after.position } else { 0 };
+        let (messages, position) = read(&api, group, queries::quarantine_page(after)).await?;
+        if !messages.is_empty() || group == listing.after.group {
+            next = Cursor { group, position };
+        }
+        if !messages.is_empty() {
+            let messages = messages.into_iter().map(QuarantinedView::from).collect();
+            return Ok(Json(QuarantinePage { messages, next: next.to_string() }));
+        }
+    }
+    Ok(Json(QuarantinePage { messages: Vec::new(), next: next.to_string() }))
 }
 
 /// Shows a quarantined message.
@@ -165,8 +215,7 @@ pub(crate) async fn show(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<QuarantinedView>, ApiError> {
-    let message = read(&api, queries::quarantined(number(&id)?)).await?;
-    message.map(|message| Json(message.into())).ok_or_else(|| not_found(&id))
+    Ok(Json(find(&api, &id).await?.1.into()))
 }
 
 /// Delivers a quarantined message to its recipients, and waits up to 15 seconds for their mailboxes.
@@ -176,14 +225,17 @@ pub(crate) async fn release(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<Released>, ApiError> {
-    let (items, accounts, outbound) = match change(&api, &id, ScreeningCommand::Release(number(&id)?)).await? {
+    let (group, _) = find(&api, &id).await?;
+    let (items, accounts, outbound) = match change(&api, group, &id, ScreeningCommand::Release(number(&id)?)).await? {
         ScreeningReply::Released { items, accounts, outbound } => (items, accounts, outbound),
         other => return Err(ApiError::unexpected_reply(other)),
     };
     tracing::info!(id, accounts, outbound, "quarantined message released");
     let deadline = Instant::now() + RELEASE_PATIENCE;
     while Instant::now() < deadline {
-        if let Ok(ReleaseProgress { pending: 0, held }) = read(&api, queries::release_progress(items.clone())).await {
+        if let Ok(ReleaseProgress { pending: 0, held }) =
+            read(&api, group, queries::release_progress(items.clone())).await
+        {
             return Ok(Json(Released { received: Some(accounts.saturating_sub(held)), accounts, held, outbound }));
         }
         sleep(RELEASE_PAUSE).await;
@@ -195,17 +247,34 @@ pub(crate) async fn release(
 #[utoipa::path(delete, path = "/v1/quarantine/{id}", params(("id" = String, Path)),
     responses((status = 204), (status = 404, body = Problem)))]
 pub(crate) async fn remove(State(api): State<Api>, PathParams(id): PathParams<String>) -> Result<StatusCode, ApiError> {
-    change(&api, &id, ScreeningCommand::Delete(number(&id)?)).await?;
+    let (group, _) = find(&api, &id).await?;
+    change(&api, group, &id, ScreeningCommand::Delete(number(&id)?)).await?;
     tracing::info!(id, "quarantined message deleted");
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn read<T>(api: &Api, query: TypedQuery<Query, T>) -> Result<T, ApiError> {
-    Ok(api.client.read_group(GROUP, query, Freshness::Now).await?)
+/// A message and its shard. A quarantine that does not respond matters only if no other has the message.
+async fn find(api: &Api, id: &str) -> Result<(GroupId, Quarantined), ApiError> {
+    let number = number(id)?;
+    let search = |group| async move { (group, read(api, group, queries::quarantined(number)).await) };
+    let mut searches: FuturesUnordered<_> = api.client.quarantines().await?.into_iter().map(search).collect();
+    let mut failure = None;
+    while let Some((group, found)) = searches.next().await {
+        match found {
+            Ok(Some(message)) => return Ok((group, message)),
+            Ok(None) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    Err(failure.unwrap_or_else(|| not_found(id)))
 }
 
-async fn change(api: &Api, id: &str, command: ScreeningCommand) -> Result<ScreeningReply, ApiError> {
-    match api.client.screening(GROUP, command).await? {
+async fn read<T>(api: &Api, group: GroupId, query: TypedQuery<Query, T>) -> Result<T, ApiError> {
+    Ok(api.client.read_group(group, query, Freshness::Now).await?)
+}
+
+async fn change(api: &Api, group: GroupId, id: &str, command: ScreeningCommand) -> Result<ScreeningReply, ApiError> {
+    match api.client.screening(group, command).await? {
         ScreeningReply::NotFound => Err(not_found(id)),
         ScreeningReply::Full => {
             Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many deliveries are pending")

@@ -167,13 +167,13 @@ pub(crate) async fn list(
     let ListQuery { destination, sender, recipient, ended, after } = &listing;
     let filter = filter(destination.as_ref(), sender.as_ref(), recipient.as_ref(), *ended)?;
     let after = after.as_deref().map(ItemId::parse).transpose()?;
-    let shards = api.shards().await?;
-    let mut group = after.map_or(1, |after| after.group.get());
+    let mut shards = api.client.shards_in_use().await?;
+    shards.retain(|shard| after.is_none_or(|after| *shard >= after.group));
+    let mut shards = shards.into_iter().peekable();
     let mut before = after.map(|after| after.item).filter(|item| *item > 0);
     let mut items = Vec::new();
     let mut lines = 0;
-    while group <= shards {
-        let of = GroupId::new(group);
+    while let Some(of) = shards.peek().copied() {
         let rows_max = ROWS_MAX - u32::try_from(items.len()).unwrap_or(ROWS_MAX);
         let (found, next) = page(&api, of, filter.clone(), before, rows_max).await?;
         let recipients = found.iter().flat_map(|item| &item.recipients);
@@ -181,20 +181,20 @@ pub(crate) async fn list(
         items.extend(found.into_iter().map(|item| view(of, item)));
         before = next;
         if before.is_none() {
-            group += 1;
+            shards.next();
         }
         if items.len() >= ROWS_MAX as usize || lines >= PAGE_LINES {
             break;
         }
     }
     // Item 0 means: begin with the newest item of the group.
-    let next = (group <= shards).then(|| ItemId { group: GroupId::new(group), item: before.unwrap_or(0) }.to_string());
+    let next = shards.next().map(|group| ItemId { group, item: before.unwrap_or(0) }.to_string());
     Ok(Json(QueuePage { items, next }))
 }
 
 async fn find(api: &Api, id: &str) -> Result<(GroupId, ItemView), ApiError> {
     let ItemId { group, item } = ItemId::parse(id)?;
-    if group.get() > api.shards().await? {
+    if !api.client.shards_in_use().await?.contains(&group) {
         return Err(ApiError::not_found(format!("item {id} in the queue")));
     }
     let view = api.client.read_group(group, queries::outbound_item(item), Freshness::Now).await?;
@@ -285,7 +285,7 @@ pub(crate) async fn operate(
             .remedy("specify an id, a destination, a sender or a recipient, or select all items (--all)"));
     }
     let mut operated = Operated { warning, ..Operated::default() };
-    for group in (1..=api.shards().await?).map(GroupId::new) {
+    for group in api.client.shards_in_use().await? {
         let mut before = None;
         loop {
             let (items, next) = page(&api, group, filter.clone(), before, ROWS_MAX).await?;
@@ -343,7 +343,7 @@ pub(crate) async fn trace(
     let bare = message_id.trim().trim_start_matches('<').trim_end_matches('>');
     let mut views = Vec::new();
     let log_id = log_id_created(bare);
-    for group in (1..=api.shards().await?).map(GroupId::new) {
+    for group in api.client.shards_in_use().await? {
         if let Some(log_id_created) = log_id {
             views.extend(by_log_id(&api, group, bare, log_id_created).await?.into_iter().map(|item| view(group, item)));
         }

@@ -86,8 +86,9 @@ pub(crate) async fn create(
 ) -> Result<(StatusCode, Json<SourceView>), ApiError> {
     let name = parse_name(&name)?;
     let levels = api.client.store().levels();
-    // Mail for Exchange is queued in the shards, so they need the level too.
-    if levels.groups().iter().min().is_none_or(|lowest| *lowest < Level::SOURCES) {
+    // Mail for Exchange is queued in the shards, so they need the level too. Added shards have it before they get mail.
+    let first_shards = api.client.read_cluster().await?.shards as usize;
+    if levels.groups().iter().take(1 + first_shards).min().is_none_or(|lowest| *lowest < Level::SOURCES) {
         return Err(StoreError::NeedsUpgrade { nodes: levels.outdated().to_vec() }.into());
     }
     if api.client.sources(Freshness::Now).await?.iter().any(|source| source.name == name) {

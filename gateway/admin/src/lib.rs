@@ -67,7 +67,7 @@ mod warnings;
 use std::{sync::Arc, time::Duration};
 
 use axum::Router;
-use securanet_gateway::{contacts::AddressBooks, model::queries, source::Sources, store::client::StoreClient};
+use securanet_gateway::{contacts::AddressBooks, source::Sources, store::client::StoreClient};
 
 pub use backup::{BackupRun, BackupStatus, BackupWriter, Backups};
 pub use error::{ApiError, Problem};
@@ -96,13 +96,6 @@ pub(crate) struct Api {
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) sources: Option<Sources>,
     pub(crate) books: Arc<AddressBooks>,
-}
-
-impl Api {
-    /// Number of shards: groups 1 to this number have accounts and queues.
-    pub(crate) async fn shards(&self) -> Result<u32, ApiError> {
-        Ok(self.client.read(queries::cluster()).await?.map_or(0, |cluster| cluster.shards))
-    }
 }
 
 /// Builds the router; only loopback host names are allowed.

@@ -10,7 +10,7 @@ use securanet_gateway::{
     link::Link,
     listener::connection::Shutdown,
     mail::quarantine,
-    model::{GroupId, screening},
+    model::GroupId,
     store::{client::StoreClient, remote::RemoteStore},
 };
 use tokio::{
@@ -140,7 +140,7 @@ impl Backend {
         });
     }
 
-    /// Sends the notices of the quarantine, and deletes its old messages, while this store leads its group.
+    /// Sends the notices of the quarantines whose shards this store leads, and deletes their old messages.
     pub(crate) fn maintain_quarantine(&self, shutdown: &Shutdown, tasks: &mut JoinSet<()>) {
         let Self::Local(local) = self else { return };
         let groups = local.groups.clone();
@@ -149,7 +149,7 @@ impl Backend {
         tasks.spawn(async move {
             tokio::select! {
                 () = draining => {}
-                () = quarantine::maintain(&client, || groups.is_leader(screening::GROUP)) => {}
+                () = quarantine::maintain_led(&client, |group| groups.is_leader(group)) => {}
             }
         });
     }

@@ -98,7 +98,7 @@ bench-contacts: ## Searches in address books of 10,000 and 100,000 entries; prin
 bench-sending: ## Sending benchmark beside Postfix, with dead destinations; prints a table (wants root, takes some minutes)
 	tests/bench/sending.sh
 
-bench-cluster: ## Figures of a cluster of three sites; prints a table (takes about an hour; the script's --help names parts)
+bench-cluster: ## Figures of a cluster: failures, links, capacity, moves; prints two tables (takes 90 minutes; the script's --help names parts)
 	tests/bench/cluster.sh
 
 bench-attacks: ## What ordinary mail gets while a client attacks; prints a table (takes some minutes)

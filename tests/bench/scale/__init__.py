@@ -1,0 +1,1 @@
+"""The benchmark of capacity, account moves and long links; see __main__.py."""

@@ -103,4 +103,7 @@ pub mod adr {
     );
     page!(adr_0036_the_directory_lists_its_changes, "adr/0036-the-directory-lists-its-changes.md");
     page!(adr_0037_backups_are_chains_of_snapshots_and_logs, "adr/0037-backups-are-chains-of-snapshots-and-logs.md");
+    page!(adr_0038_placements_are_stored, "adr/0038-placements-are-stored.md");
+    page!(adr_0039_accounts_move_by_copying_rows, "adr/0039-accounts-move-by-copying-rows.md");
+    page!(adr_0040_busy_nodes_pace_proposals, "adr/0040-busy-nodes-pace-proposals.md");
 }

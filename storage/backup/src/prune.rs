@@ -65,9 +65,9 @@ pub fn decide(repository: &Repository, keep: Duration, now: UnixMillis) -> Resul
     Ok(decisions)
 }
 
-/// Whether newer readable chains cover all groups.
+/// Whether newer readable chains cover all groups that the destination should have.
 fn is_replaced(cluster: &Cluster, name: &ChainName) -> bool {
-    (0..=cluster.shards()).map(GroupId::new).all(|group| {
+    cluster.expected_groups().into_iter().all(|group| {
         cluster.periods(group).any(|(chain, period)| chain.name().id > name.id && period.times().is_some())
     })
 }

@@ -3,8 +3,14 @@
 //! Each group is replayed up to its first entry that is stamped after that time. The clocks of the leaders differ, so a
 //! queue may by then have settled a delivery that its target has not applied. The target is then replayed further,
 //! without skipping an entry, until it has.
+//!
+//! A queue that is restored on another machine cannot be asked what it has settled. So a target also applies all that such
+//! queues delivered in the next seconds, and nothing else of that time. If the queue sends one of them again, its key is known.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use securanet_blob::{BlobError, BlobStore};
 use securanet_engine::Space;
@@ -15,6 +21,7 @@ use securanet_model::{
 
 use crate::{
     BackupError,
+    format::manifest::CLOCK_MARGIN_MILLIS,
     read::{Moment, Plan, Replay},
 };
 
@@ -80,16 +87,28 @@ pub fn restore(
         let group = source.period.group;
         report(Step::State(group));
         let mut replay = Replay::load(source, state.clone())?;
-        let is_due = |proposal: &Proposal| !matches!(plan.moment, Moment::At(time) if proposal.stamp > time);
-        while replay.peek()?.is_some_and(|next| next.proposal.as_ref().is_none_or(is_due)) {
+        while replay.is_due(plan.moment)? {
             let proposal = replay.step()?.and_then(|applied| applied.proposal);
             settled.extend(proposal.iter().filter(|proposal| proposal.stamp >= recent).flat_map(settled_by));
         }
         replay.rest();
         replays.insert(group, replay);
     }
-    let mut restored =
-        Restored { lost_deliveries: complete_deliveries(&mut replays, &**state, settled)?, ..Restored::default() };
+    let is_here = |group: GroupId| plan.missing.contains(&group) || replays.contains_key(&group);
+    let elsewhere: BTreeSet<GroupId> = (1..=plan.shards).map(GroupId::new).filter(|group| !is_here(*group)).collect();
+    let mut restored = Restored {
+        lost_deliveries: complete_deliveries(&mut replays, &**state, settled, &elsewhere)?,
+        ..Restored::default()
+    };
+    if let Moment::At(time) = plan.moment
+        && !elsewhere.is_empty()
+    {
+        let is_from_elsewhere = |command: &Command| matches!(command, Command::Deliver(deliver) if deliver.key.is_some_and(|key| elsewhere.contains(&key.queue)));
+        for replay in replays.values_mut().filter(|replay| replay.space().group != GroupId::DIRECTORY) {
+            replay.apply_only(time.plus_millis(CLOCK_MARGIN_MILLIS), is_from_elsewhere)?;
+            replay.rest();
+        }
+    }
     state.flush()?;
     for (group, replay) in replays {
         report(Step::Blobs(group));
@@ -130,9 +149,13 @@ fn complete_deliveries(
     replays: &mut BTreeMap<GroupId, Replay>,
     state: &dyn Read,
     mut settled: Vec<Settled>,
+    elsewhere: &BTreeSet<GroupId>,
 ) -> Result<BTreeMap<GroupId, u64>, BackupError> {
     let mut lost = BTreeMap::new();
     while let Some(Settled { queue, target, sequence }) = settled.pop() {
+        if elsewhere.contains(&target) {
+            continue;
+        }
         while !securanet_engine::has_delivery(state, Space { group: target, generation: 0 }, queue, sequence)? {
             let Some(applied) = replays.get_mut(&target).map(Replay::step).transpose()?.flatten() else {
                 *lost.entry(target).or_default() += 1;

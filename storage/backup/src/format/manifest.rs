@@ -50,7 +50,7 @@ pub(crate) struct Tree {
 pub(crate) struct Manifest {
     /// The highest level of the groups. It is the first field in all releases.
     pub(crate) level: Level,
-    /// Groups 1 to this one are the cluster's shards; a chain need not have all.
+    /// No later shard may have mail yet; a chain need not have all.
     pub(crate) shards: u32,
     /// Counts from 0 without gaps.
     pub(crate) number: u64,

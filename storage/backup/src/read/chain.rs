@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use parking_lot::Mutex;
@@ -29,6 +29,8 @@ pub struct Chain {
     skipped: Vec<BackupError>,
     packs: Mutex<HashMap<PackId, Arc<(Object, Cipher)>>>,
     logs: Mutex<KeptLogs>,
+    /// Manifests after which the number of shards rose: that number, and the last time for which it holds.
+    pub(super) earlier_shards: OnceLock<Vec<(u32, UnixMillis)>>,
 }
 
 /// What a replay needs of a manifest.
@@ -87,6 +89,7 @@ impl Chain {
                         skipped,
                         packs: Mutex::default(),
                         logs: Mutex::default(),
+                        earlier_shards: OnceLock::new(),
                     }));
                 }
                 // Earlier manifests would give an older state than the operator expects.

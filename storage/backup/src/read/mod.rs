@@ -3,6 +3,7 @@
 mod blobs;
 mod chain;
 mod chunks;
+mod layout;
 mod plan;
 mod replay;
 mod repository;

@@ -49,9 +49,9 @@ pub struct Plan {
     pub moment: Moment,
     /// The number of shards.
     pub shards: u32,
-    /// Ascending; the directory group is always among them.
+    /// Ascending.
     pub groups: Vec<GroupPlan>,
-    /// Shards that no chain has; only with [`Moment::Latest`].
+    /// Shards that were asked for, and that no chain has.
     pub missing: Vec<GroupId>,
 }
 
@@ -126,21 +126,45 @@ impl Cluster {
         union(self.periods(group).filter_map(|(_, period)| period.times()).collect())
     }
 
-    /// The periods in which all groups can be restored, ascending and apart.
+    /// The periods in which all [expected groups](Self::expected_groups) can be restored or did not exist yet, ascending
+    /// and apart.
     #[must_use]
     pub fn restorable(&self) -> Vec<Times> {
-        let groups = (0..=self.shards()).map(|group| self.restorable_of(GroupId::new(group)));
-        groups.reduce(|a, b| intersection(&a, &b)).unwrap_or_default()
+        self.restorable_among(&self.expected_groups())
     }
 
-    /// Chooses the source of each group.
+    fn restorable_among(&self, groups: &[GroupId]) -> Vec<Times> {
+        let of_group = |&group: &GroupId| {
+            let absent = self.absent_until(group).map(|until| (UnixMillis::new(0), until));
+            union(self.restorable_of(group).into_iter().chain(absent).collect())
+        };
+        groups.iter().map(of_group).reduce(|a, b| intersection(&a, &b)).unwrap_or_default()
+    }
+
+    fn absent_until(&self, group: GroupId) -> Option<UnixMillis> {
+        self.chains.iter().filter_map(|chain| chain.absent_until(group)).max()
+    }
+
+    /// Chooses the source of each expected group that existed at that moment.
     ///
     /// # Errors
     /// [`BackupError::Gap`]; [`BackupError::Choice`] if the directory group is missing or chains contradict each other;
     /// the fault of a chain that the restore might need, if it cannot be read.
     pub fn plan(&self, moment: Moment) -> Result<Plan, BackupError> {
+        let mut groups = self.expected_groups();
+        if let Moment::At(time) = moment {
+            groups.retain(|group| self.absent_until(*group).is_none_or(|until| until < time));
+        }
+        self.plan_of(&groups, moment)
+    }
+
+    /// Chooses the source of each of these groups.
+    ///
+    /// # Errors
+    /// Those of [`Self::plan`].
+    pub fn plan_of(&self, groups: &[GroupId], moment: Moment) -> Result<Plan, BackupError> {
         let mut plan = Plan { moment, shards: self.shards(), groups: Vec::new(), missing: Vec::new() };
-        for group in (0..=plan.shards).map(GroupId::new) {
+        for &group in groups {
             match self.plan_group(group, moment)? {
                 Some(source) => plan.groups.push(source),
                 None => plan.missing.push(group),
@@ -148,7 +172,7 @@ impl Cluster {
         }
         match moment {
             Moment::At(_) if plan.missing.is_empty() => Ok(plan),
-            Moment::At(time) => Err(self.closed_chain().unwrap_or_else(|| self.gap(time))),
+            Moment::At(time) => Err(self.closed_chain().unwrap_or_else(|| self.gap(groups, time))),
             Moment::Latest => match self.closed_chain() {
                 Some(error) => Err(error),
                 None if plan.missing.contains(&GroupId::DIRECTORY) => Err(no_snapshot(GroupId::DIRECTORY)),
@@ -180,7 +204,7 @@ impl Cluster {
     }
 
     /// The fault of a chain that may have newer data than the readable ones.
-    fn closed_chain(&self) -> Option<BackupError> {
+    pub(super) fn closed_chain(&self) -> Option<BackupError> {
         let newest = self.chains.last().map(|chain| chain.name().id.as_str());
         self.unreadable.iter().rev().find_map(|chain| match &chain.error {
             Some(error @ BackupError::Newer { .. }) => Some(error.clone()),
@@ -191,7 +215,7 @@ impl Cluster {
         })
     }
 
-    fn plan_group(&self, group: GroupId, moment: Moment) -> Result<Option<GroupPlan>, BackupError> {
+    pub(super) fn plan_group(&self, group: GroupId, moment: Moment) -> Result<Option<GroupPlan>, BackupError> {
         let candidates = self.periods(group).filter_map(|(chain, period)| {
             let snapshot = match moment {
                 Moment::Latest => period.usable().next_back(),
@@ -213,8 +237,9 @@ impl Cluster {
         }
     }
 
-    fn gap(&self, time: UnixMillis) -> BackupError {
-        let periods = self.restorable();
+    fn gap(&self, groups: &[GroupId], time: UnixMillis) -> BackupError {
+        // The nearest times of the directory group alone may lack a shard.
+        let periods = if groups == [GroupId::DIRECTORY] { self.restorable() } else { self.restorable_among(groups) };
         let before = periods.iter().map(|(_, until)| *until).rfind(|until| *until < time);
         let after = periods.iter().map(|(from, _)| *from).find(|from| *from > time);
         BackupError::Gap { time, before, after }

@@ -9,9 +9,9 @@ use std::{
 use securanet_blob::BlobStore;
 use securanet_engine::Space;
 use securanet_kv::{Direction, Durability, KeyValue, Read, WriteBatch};
-use securanet_model::{BlobId, UnixMillis, report::LogPosition, request::Proposal};
+use securanet_model::{BlobId, Command, UnixMillis, report::LogPosition, request::Proposal};
 
-use super::{Chunks, GroupPlan, SnapshotView, blobs, decode_blob_rows};
+use super::{Chunks, GroupPlan, Moment, SnapshotView, blobs, decode_blob_rows};
 use crate::{
     BackupError,
     format::{
@@ -116,6 +116,31 @@ impl Replay {
             Some(next) if next.position.index != self.position.index + 1 => Err(self.lacks_entry()),
             next => Ok(next),
         }
+    }
+
+    /// Whether there is a next entry, and it belongs to the state at this moment.
+    pub(crate) fn is_due(&mut self, moment: Moment) -> Result<bool, BackupError> {
+        let is_due = |proposal: &Proposal| !matches!(moment, Moment::At(time) if proposal.stamp > time);
+        Ok(self.peek()?.is_some_and(|next| next.proposal.as_ref().is_none_or(is_due)))
+    }
+
+    /// Passes the entries up to this time, and applies only the commands that `keeps` selects.
+    pub(crate) fn apply_only(
+        &mut self,
+        until: UnixMillis,
+        keeps: impl Fn(&Command) -> bool,
+    ) -> Result<(), BackupError> {
+        while self.is_due(Moment::At(until))? {
+            if let Some(next) = self.entries.front_mut() {
+                next.proposal = next.proposal.take().and_then(|mut proposal| {
+                    proposal.requests.iter_mut().for_each(|request| request.commands.retain(&keeps));
+                    proposal.requests.retain(|request| !request.commands.is_empty());
+                    (!proposal.requests.is_empty()).then_some(proposal)
+                });
+            }
+            self.step()?;
+        }
+        Ok(())
     }
 
     /// Applies the next entry and returns it; none at the end of the period.

@@ -75,6 +75,20 @@ impl ChainState {
         self.ended.extend(self.open.remove(&group).filter(|period| !period.snapshots.is_empty()));
     }
 
+    /// Ends the periods of the groups that have left the store, and forgets their counts; true if there was one.
+    pub(super) fn release(&mut self, has_left: impl Fn(GroupId) -> bool) -> bool {
+        let left: Vec<GroupId> = self.open.keys().copied().filter(|group| has_left(*group)).collect();
+        left.iter().for_each(|group| self.end_period(*group));
+        self.read_until.retain(|group, _| !has_left(*group));
+        self.lost_blobs.retain(|group, _| !has_left(*group));
+        !left.is_empty()
+    }
+
+    /// The first restorable time of a group's open period.
+    pub(super) fn since(&self, group: GroupId) -> Option<UnixMillis> {
+        Some(self.open.get(&group)?.times()?.0)
+    }
+
     /// The periods that have a snapshot, by group and time.
     pub(super) fn periods(&self) -> Vec<Period> {
         let open = self.open.values().filter(|period| !period.snapshots.is_empty());

@@ -19,7 +19,7 @@ mod steps;
 
 use std::time::Duration;
 
-use securanet_model::UnixMillis;
+use securanet_model::{GroupId, UnixMillis};
 
 pub use self::{
     control::{Control, FullRefused},
@@ -39,7 +39,7 @@ pub struct Settings {
     pub cluster: [u8; 16],
     /// The name of this store.
     pub node: String,
-    /// Groups 1 to this one are the cluster's shards.
+    /// Groups 1 to this one are the cluster's first shards; [`Source::last_shard`] may name more.
     pub shards: u32,
     /// Time between two rounds.
     pub interval: Duration,
@@ -51,11 +51,24 @@ pub struct Settings {
     pub bytes_per_second: Option<u64>,
 }
 
+/// How far a writer has one of its groups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Coverage {
+    /// The group.
+    pub group: GroupId,
+    /// The first restorable time since its last gap; none while it waits for a snapshot.
+    pub from: Option<UnixMillis>,
+    /// The newest restorable time.
+    pub until: Option<UnixMillis>,
+}
+
 /// The state of a writer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Status {
-    /// The newest time that can be restored for all groups; none before the first complete snapshot.
+    /// The newest time that can be restored for all its groups; none before the first complete snapshot.
     pub restorable_until: Option<UnixMillis>,
+    /// The groups that it backs up now, ascending.
+    pub groups: Vec<Coverage>,
     /// The start of the oldest chain that is still written.
     pub chain_started: Option<UnixMillis>,
     /// Whether a new chain was requested, or has begun and is not complete.

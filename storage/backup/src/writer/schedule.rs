@@ -72,7 +72,7 @@ impl Rounds {
 pub(super) fn is_chain_due(newest: Option<&ChainState>, settings: &Settings, now: UnixMillis) -> bool {
     let Some(newest) = newest else { return true };
     let is_old = now.millis_since(newest.started) >= millis(settings.full_every);
-    let is_long = newest.snapshots() > SNAPSHOTS_PER_GROUP_MAX * (settings.shards as usize + 1);
+    let is_long = newest.snapshots() > SNAPSHOTS_PER_GROUP_MAX * newest.open.len().max(settings.shards as usize + 1);
     newest.is_damaged || (newest.is_complete && (is_old || is_long))
 }
 

@@ -97,6 +97,19 @@ impl Session {
         keep_logs(&self.saved, source);
     }
 
+    /// Ends the work for the groups that have left the store. Their views keep rows and blobs on its disk.
+    pub(super) fn release(&mut self, source: &dyn Source, groups: &[GroupId]) {
+        let has_left = |group: GroupId| !groups.contains(&group) && source.has_left(group);
+        for chain in &mut self.saved.chains {
+            if chain.release(has_left) {
+                tracing::info!(chain = %chain.name, "backup of a group ended: this store no longer writes it");
+            }
+        }
+        self.job.take_if(|job| has_left(job.group()));
+        self.finished.retain(|finished| !has_left(finished.snapshot.group));
+        self.postponed.retain(|group, _| groups.contains(group));
+    }
+
     /// Adds the new entries of all groups to each chain, and writes its manifest.
     pub(super) fn round(
         &mut self,
@@ -105,6 +118,7 @@ impl Session {
         time: UnixMillis,
     ) -> Result<Round, BackupError> {
         let groups = source.groups();
+        self.release(source, &groups);
         let applied: BTreeMap<GroupId, _> = groups.iter().copied().zip(source.catch_up(&groups)).collect();
         let mut round = Round::default();
         for at in 0..self.saved.chains.len() {
@@ -131,7 +145,7 @@ impl Session {
         let mut gaps = BTreeSet::new();
         for (&group, period) in &mut chain.open {
             let end = match applied.get(&group) {
-                None => End::Gap,
+                None => continue,
                 Some(Err(why)) => End::Failed(BackupError::Source { group, why: why.clone() }),
                 Some(Ok(last)) => {
                     let archived = log::archive(source, &mut self.packs[at], group, period.last, *last)?;
@@ -188,7 +202,7 @@ impl Session {
         }
         let manifest = Manifest {
             level: source.level(),
-            shards: settings.shards,
+            shards: source.last_shard().unwrap_or(0).max(settings.shards),
             number,
             time,
             previous: chain.last_manifest.as_ref().map(|(_, hash)| *hash),

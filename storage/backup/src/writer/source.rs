@@ -35,8 +35,18 @@ pub trait Source: Send {
     /// The wall clock.
     fn now(&self) -> UnixMillis;
 
-    /// The groups to back up, ascending.
+    /// The groups to back up, ascending. They may change at any time.
     fn groups(&self) -> Vec<GroupId>;
+
+    /// Whether a group that [`Source::groups`] lacks is gone for certain. Otherwise its period stays open.
+    fn has_left(&self, _group: GroupId) -> bool {
+        true
+    }
+
+    /// The highest number of a shard that may have mail, on any store; none if only the settings say.
+    fn last_shard(&self) -> Option<u32> {
+        None
+    }
 
     /// The highest level of a group.
     fn level(&self) -> Level;

@@ -6,7 +6,7 @@ use securanet_kv::KeyValue;
 use securanet_model::{GroupId, UnixMillis};
 
 use super::{
-    Control, NOT_READ_BACK, Settings, Source, Status,
+    Control, Coverage, NOT_READ_BACK, Settings, Source, Status,
     ledger::{Ledger, Saved},
     packs::Uplink,
     read_back,
@@ -34,6 +34,8 @@ pub struct Writer {
     rounds: Rounds,
     /// [`Source::logged_bytes`] at the start of the last round.
     logged_bytes: u64,
+    /// The groups of the last step.
+    groups: Vec<GroupId>,
     /// A request for a new chain that no session has taken yet.
     full: Option<UnixMillis>,
     checked: Option<UnixMillis>,
@@ -68,6 +70,7 @@ impl Writer {
             session: None,
             rounds: Rounds::default(),
             logged_bytes: 0,
+            groups: Vec::new(),
             full: None,
             checked: None,
             protection: None,
@@ -122,9 +125,9 @@ impl Writer {
         }
     }
 
-    /// Whether the log has grown so much that the next step should not wait for its time.
+    /// Whether the next step should not wait for its time: the log has grown much, or the store has other groups.
     pub(super) fn is_log_waiting(&self) -> bool {
-        self.session.is_some() && self.has_much_log()
+        self.session.is_some() && (self.has_much_log() || self.source.groups() != self.groups)
     }
 
     fn has_much_log(&self) -> bool {
@@ -165,6 +168,8 @@ impl Writer {
 
     fn work_in(&mut self, session: &mut Session) -> Result<Duration, BackupError> {
         let now = self.source.now();
+        self.groups = self.source.groups();
+        session.release(&*self.source, &self.groups);
         let newest = session.saved.chains.last();
         let is_requested = self.full.is_some() && newest.is_none_or(|chain| chain.is_complete);
         if is_requested || schedule::is_chain_due(newest, &self.settings, now) {
@@ -248,14 +253,27 @@ impl Writer {
         let now = self.source.now();
         let newest = saved.chains.last();
         // The manifest with the newest times may not have arrived.
-        let confirmed = saved.unsent.as_ref().map(|_| self.uplink.control.status().restorable_until);
-        let until = |group: &GroupId| saved.chains.iter().filter_map(|chain| chain.until(*group)).max();
+        let confirmed = saved.unsent.as_ref().map(|_| self.uplink.control.status().groups);
+        let coverage = |&group: &GroupId| {
+            let (from, until) = match &confirmed {
+                Some(confirmed) => {
+                    let known = confirmed.iter().find(|known| known.group == group);
+                    known.map_or((None, None), |known| (known.from, known.until))
+                }
+                None => (
+                    saved.chains.iter().filter_map(|chain| chain.since(group)).min(),
+                    saved.chains.iter().filter_map(|chain| chain.until(group)).max(),
+                ),
+            };
+            // A later time is from before the clock was set back, and says nothing about the mail since.
+            Coverage { group, from, until: until.filter(|until| *until <= now) }
+        };
+        let covered: Vec<Coverage> = groups.iter().map(coverage).collect();
         let waiting = groups.iter().filter(|group| newest.is_none_or(|chain| !chain.covers(**group))).count();
-        let restorable_until = confirmed.unwrap_or_else(|| groups.iter().map(until).min().flatten());
         let read_error = self.read_error.as_ref().map(|(_, error)| format!("{NOT_READ_BACK}: {error}"));
         self.uplink.control.publish(Status {
-            // A later time is from before the clock was set back, and says nothing about the mail since.
-            restorable_until: restorable_until.filter(|until| *until <= now),
+            restorable_until: covered.iter().map(|group| group.until).min().flatten(),
+            groups: covered,
             chain_started: saved.chains.first().map(|chain| chain.started),
             is_full_pending: self.full.is_some() || newest.is_none_or(|chain| !chain.is_complete),
             is_chain_overdue: saved

@@ -5,6 +5,7 @@ mod faulty;
 mod ledger;
 mod pruning;
 mod restoring;
+mod shards;
 mod store;
 mod world;
 mod writing;

@@ -39,7 +39,7 @@ fn restore_at_a_time_equals_the_state_then() {
 }
 
 /// The first shard settles a delivery that the second stamps 400 ms later.
-fn settle_early(world: &World) {
+pub(crate) fn settle_early(world: &World) {
     let settle = QueueCommand::Settle { target: SECOND, sequence: 1, refused: Vec::new() };
     world.store.apply(FIRST, vec![Command::Queue(settle)], Vec::new());
     world.store.advance(400);

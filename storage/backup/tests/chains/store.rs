@@ -36,6 +36,8 @@ struct Shared {
     now: UnixMillis,
     logs: BTreeMap<GroupId, Log>,
     unreachable: Option<GroupId>,
+    held: Vec<GroupId>,
+    last_shard: Option<u32>,
     numbers: u128,
     logged_bytes: u64,
 }
@@ -78,8 +80,15 @@ impl Store {
     /// With one account in each shard.
     pub(crate) fn new() -> Self {
         let logs = GROUPS.into_iter().map(|group| (group, Log::default())).collect();
-        let shared =
-            Shared { now: UnixMillis::new(1_700_000_000_000), logs, unreachable: None, numbers: 0, logged_bytes: 0 };
+        let shared = Shared {
+            now: UnixMillis::new(1_700_000_000_000),
+            logs,
+            unreachable: None,
+            held: GROUPS.to_vec(),
+            last_shard: None,
+            numbers: 0,
+            logged_bytes: 0,
+        };
         let blobs = Arc::new(BlobStore::new(Arc::new(MemoryStore::new())));
         let store = Self { state: MemoryStore::new(), blobs, shared: Arc::new(Mutex::new(shared)) };
         store.apply(GroupId::DIRECTORY, Vec::new(), Vec::new());
@@ -105,6 +114,12 @@ impl Store {
 
     pub(crate) fn set_unreachable(&self, group: Option<GroupId>) {
         self.shared.lock().unreachable = group;
+    }
+
+    /// Sets the groups that the store has, and the last shard of the cluster.
+    pub(crate) fn hold(&self, groups: &[GroupId], last_shard: u32) {
+        let mut shared = self.shared.lock();
+        (shared.held, shared.last_shard) = (groups.to_vec(), Some(last_shard));
     }
 
     /// Purges all entries, as a store does when its limit is exceeded.
@@ -180,7 +195,11 @@ impl Source for Store {
     }
 
     fn groups(&self) -> Vec<GroupId> {
-        GROUPS.to_vec()
+        self.shared.lock().held.clone()
+    }
+
+    fn last_shard(&self) -> Option<u32> {
+        self.shared.lock().last_shard
     }
 
     fn logged_bytes(&self) -> u64 {

@@ -5,23 +5,26 @@
 
 mod moves;
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use securanet_kv::{Direction, Durability, KeyRange, KeyValue};
 use securanet_model::{
-    AccountId, Address, Command, GroupId, UnixMillis,
+    AccountId, Address, Command, GroupId, NodeName, UnixMillis,
     account::{AccountCommand, AccountRef},
     directory::{Account, Cluster, DirectoryCommand},
     level::Level,
+    moves::MoveCommand,
+    placement::Layout,
     policy::{CLUSTER_PAUSED, Scope},
+    queries,
     request::Recover,
 };
 
 pub use self::moves::repair_moves;
-pub use crate::queue::outbound::restore::Stopped;
 use crate::{
     EngineError, account, apply_command,
     counter_jump::Jump,
+    directory::placement::restored,
     keys::{Space, Table},
     level,
     queue::outbound,
@@ -29,6 +32,7 @@ use crate::{
     recover, requests,
     tx::{ReadView, Tx},
 };
+pub use crate::{directory::placement::restored::Origin, queue::outbound::restore::Stopped};
 
 /// Accounts that one step reads or changes.
 const ACCOUNTS_PER_STEP: usize = 200;
@@ -47,6 +51,17 @@ pub struct Renewal {
     /// The time from which new numbers are derived; not before [`latest_clock`]. UIDVALIDITYs differ between two restores
     /// of one backup only if this is in different seconds.
     pub now: UnixMillis,
+}
+
+/// The first machine of the new cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct FirstStore {
+    /// Its name; none for a single node, which cannot have placements with sites.
+    pub node: Option<NodeName>,
+    /// The shards that other machines restore later.
+    pub waiting: Vec<GroupId>,
+    /// What those machines must know; none if no shard waits.
+    pub origin: Option<Origin>,
 }
 
 /// What the operator should know.
@@ -76,28 +91,131 @@ pub fn latest_clock(state: &dyn KeyValue, shards: u32) -> Result<Option<UnixMill
 /// # Errors
 /// [`EngineError`]; the state is then unusable.
 pub fn renew(state: &dyn KeyValue, renewal: &Renewal) -> Result<Renewed, EngineError> {
+    renew_first(state, renewal, &FirstStore::default())
+}
+
+/// Like [`renew`], for the shards that do not wait. The layout then lists the first store as their only one.
+///
+/// # Errors
+/// [`EngineError`]; the state is then unusable.
+pub fn renew_first(state: &dyn KeyValue, renewal: &Renewal, first: &FirstStore) -> Result<Renewed, EngineError> {
     let directory = view(state, GroupId::DIRECTORY);
     let cluster: Option<Cluster> = directory.get_record(&directory.key(Table::Cluster))?;
     let cluster = cluster.ok_or_else(|| EngineError::Inconsistent("the directory has no cluster".to_owned()))?;
-    let shards = cluster.shards;
-    for group in (0..=shards).map(GroupId::new) {
+    let layout = restored::layout(&directory)?;
+    let in_use = layout.shards_in_use().map(|shard| shard.group);
+    let shards: Vec<GroupId> = in_use.filter(|group| !first.waiting.contains(group)).collect();
+    for &group in [GroupId::DIRECTORY].iter().chain(&shards) {
         step(state, group, |tx| level::raise(tx, Level::NEWEST))?;
     }
-    step(state, GroupId::DIRECTORY, |tx| renew_directory(tx, cluster, renewal))?;
-    repair_moves(state, shards, renewal.now)?;
+    step(state, GroupId::DIRECTORY, |tx| {
+        renew_directory(tx, cluster, renewal)?;
+        restored::renew(tx, first.node.as_ref(), &first.waiting)?;
+        restored::set_origin(tx, first.origin.as_ref())
+    })?;
+    if first.origin.is_none() {
+        repair_moves(state, last_shard(&layout), renewal.now)?;
+    }
+    check_locations(&directory, &layout)?;
+    let directory = Space { group: GroupId::DIRECTORY, generation: 0 };
+    renew_shards(state, directory, &shards, (renewal.restored, renewal.now))
+}
+
+/// Renews shards, ascending and in generation 0, on a further machine. `directory` is the new cluster's directory group.
+///
+/// # Errors
+/// [`EngineError`]; these shards are then unusable.
+pub fn renew_further(
+    state: &dyn KeyValue,
+    directory: Space,
+    shards: &[GroupId],
+    now: UnixMillis,
+) -> Result<Renewed, EngineError> {
+    let origin = origin(state, directory)?;
+    let origin = origin.ok_or_else(|| EngineError::Inconsistent("no shard waits for a restore".to_owned()))?;
+    let mut now = now.max(origin.renewed);
+    for &group in shards {
+        now = requests::clock(&view(state, group))?.map_or(now, |clock| clock.max(now));
+        step(state, group, |tx| level::raise(tx, Level::NEWEST))?;
+    }
+    renew_shards(state, directory, shards, (origin.time, now))
+}
+
+/// The backup from which the group in this space was restored, if its cluster is restored onto several machines.
+///
+/// # Errors
+/// [`EngineError`].
+pub fn origin(state: &dyn KeyValue, space: Space) -> Result<Option<Origin>, EngineError> {
+    restored::origin(&ReadView::new(state, space))
+}
+
+/// Whether a move began before this shard was restored onto one of several machines. The old cluster may then have
+/// served the account here, so its counters must jump when it is activated.
+pub(crate) fn precedes_restore(shard: &ReadView<'_>, began: UnixMillis) -> Result<bool, EngineError> {
+    Ok(restored::origin(shard)?.is_some_and(|origin| began < origin.renewed))
+}
+
+/// Refuses an account that has moved to a shard which the directory group's backup does not have in use yet.
+fn check_locations(directory: &ReadView<'_>, layout: &Layout) -> Result<(), EngineError> {
+    let in_use: BTreeSet<GroupId> = layout.shards_in_use().map(|shard| shard.group).collect();
+    directory.visit_records(&directory.key(Table::Account).range(), Direction::Forward, |_, account: Account| {
+        if in_use.contains(&account.group) {
+            return Ok(ControlFlow::Continue(()));
+        }
+        let Account { address, group, .. } = account;
+        let why = format!("{address} is in shard {group}, which is newer than the directory: restore an earlier time");
+        Err(EngineError::Inconsistent(why))
+    })
+}
+
+fn last_shard(layout: &Layout) -> u32 {
+    layout.shards.last().map_or(0, |shard| shard.group.get())
+}
+
+fn renew_shards(
+    state: &dyn KeyValue,
+    directory: Space,
+    shards: &[GroupId],
+    (time, now): (UnixMillis, UnixMillis),
+) -> Result<Renewed, EngineError> {
+    let origin = origin(state, directory)?;
+    // The other shard of a move may be on another machine. So moves are repaired online, as after `group recover`.
+    let moving = if origin.is_some() { moving_accounts(state, directory)? } else { BTreeSet::new() };
+    let directory = ReadView::new(state, directory);
+    let last = last_shard(&restored::layout(&directory)?);
     let mut renewed = Renewed::default();
     // Before the counters jump: such an account may have had mail that the backup lacks.
-    provision_accounts(state, renewal.now, &mut renewed)?;
-    for shard in (1..=shards).map(GroupId::new) {
-        stop_outbound(state, shard, renewal.now, &mut renewed.outbound)?;
-        let jump = jump_of(&view(state, shard), renewal)?;
+    let is_due = |account: &Account| shards.binary_search(&account.group).is_ok() && !moving.contains(&account.id);
+    provision_accounts(state, &directory, now, is_due, &mut renewed)?;
+    for &shard in shards {
+        stop_outbound(state, shard, now, &mut renewed.outbound)?;
+        let jump = Jump::by_clock(requests::clock(&view(state, shard))?.unwrap_or(time), now);
         step(state, shard, |tx| {
             forget_recent(tx, Kind::Unannounced);
-            recover::apply(tx, renewal.now, jump, &Recover::Queues { shards })
+            restored::set_origin(tx, origin.as_ref())?;
+            recover::apply(tx, now, jump, &Recover::Queues { shards: last })
         })?;
-        renew_accounts(state, shard, renewal.now, jump, &mut renewed.orphans)?;
+        renew_accounts(state, &directory, shard, (now, jump), &mut renewed.orphans)?;
+        if origin.is_some() {
+            step(state, shard, |tx| apply_command(tx, now, &Command::Move(MoveCommand::Doubt)))?;
+        }
     }
+    renewed.orphans.retain(|(_, account)| !moving.contains(account));
     Ok(renewed)
+}
+
+/// The accounts of all moves that the directory group has.
+fn moving_accounts(state: &dyn KeyValue, directory: Space) -> Result<BTreeSet<AccountId>, EngineError> {
+    let mut accounts = BTreeSet::new();
+    let mut after = 0;
+    loop {
+        let typed = queries::moves(after);
+        let page = (typed.unpack)(crate::answer(state, directory, &typed.query)?);
+        let page = page.map_err(|error| EngineError::Inconsistent(error.to_string()))?;
+        let Some(last) = page.last() else { return Ok(accounts) };
+        after = last.ticket.id;
+        accounts.extend(page.iter().map(|row| row.ticket.account));
+    }
 }
 
 fn renew_directory(tx: &mut Tx<'_>, cluster: Cluster, renewal: &Renewal) -> Result<(), EngineError> {
@@ -122,8 +240,13 @@ fn renew_directory(tx: &mut Tx<'_>, cluster: Cluster, renewal: &Renewal) -> Resu
 }
 
 /// Gives mailboxes to the accounts of the directory that have none.
-fn provision_accounts(state: &dyn KeyValue, now: UnixMillis, renewed: &mut Renewed) -> Result<(), EngineError> {
-    let directory = view(state, GroupId::DIRECTORY);
+fn provision_accounts(
+    state: &dyn KeyValue,
+    directory: &ReadView<'_>,
+    now: UnixMillis,
+    is_due: impl Fn(&Account) -> bool,
+    renewed: &mut Renewed,
+) -> Result<(), EngineError> {
     let mut rest: KeyRange = directory.key(Table::Account).range();
     loop {
         let mut page: Vec<Account> = Vec::new();
@@ -133,7 +256,7 @@ fn provision_accounts(state: &dyn KeyValue, now: UnixMillis, renewed: &mut Renew
         })?;
         let Some(last) = page.last() else { return Ok(()) };
         rest = rest.after(&directory.key(Table::Account).u64(last.id.get()));
-        for Account { id, epoch, tenant, domain, quota, group, address, .. } in page {
+        for Account { id, epoch, tenant, domain, quota, group, address, .. } in page.into_iter().filter(&is_due) {
             let shard = view(state, group);
             if shard.contains(&shard.key(Table::AccountState).u64(id.get()))? {
                 continue;
@@ -166,12 +289,11 @@ pub(crate) fn stop_outbound(
 /// Makes the counters of a shard's accounts jump, and finds the accounts that the directory does not have.
 fn renew_accounts(
     state: &dyn KeyValue,
+    directory: &ReadView<'_>,
     shard: GroupId,
-    now: UnixMillis,
-    jump: Jump,
+    (now, jump): (UnixMillis, Jump),
     orphans: &mut Vec<(GroupId, AccountId)>,
 ) -> Result<(), EngineError> {
-    let directory = view(state, GroupId::DIRECTORY);
     let mut next = Some(0);
     while let Some(first) = next.map(AccountId::new) {
         let page = account::ids(&view(state, shard), first, ACCOUNTS_PER_STEP)?;

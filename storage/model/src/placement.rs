@@ -40,6 +40,10 @@ pub const SOURCE_RULES_MAX: usize = 1000;
 /// Accounts of one [`PlacementQuery::Wanted`]; the answer ends after that many.
 pub const WANTED_ACCOUNTS_MAX: usize = 1000;
 
+/// The id of the first replica of each listed shard after a restore. It is the same on all stores, so that only one of
+/// them can register a shard; no other replica gets it.
+pub const RESTORED_REPLICA: ReplicaId = ReplicaId::new((1 << 40) - 1);
+
 impl PlacementName {
     /// Whether this is [`DEFAULT`].
     #[must_use]
@@ -147,6 +151,12 @@ impl Shard {
     #[must_use]
     pub fn is_vacant(&self) -> bool {
         self.state == ShardState::Creating && self.home.is_none() && self.listed().is_empty()
+    }
+
+    /// Whether it may have mail and no store has it: after a restore, it waits for its own.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        self.state != ShardState::Creating && self.replicas.as_ref().is_some_and(Vec::is_empty)
     }
 
     /// The stores that can serve it, members first; none if all stores can.

@@ -29,7 +29,7 @@ mod lists;
 pub(crate) mod moves;
 mod nodes;
 mod pages;
-mod placement;
+pub(crate) mod placement;
 mod policies;
 mod protection;
 mod references;

@@ -42,7 +42,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, clock: UnixMillis, transfer: &Transfer, ste
             if !moving::put_head(tx, clock, account, transfer.epoch, head)? {
                 return Ok(INVALID);
             }
-            if *is_repeated {
+            if *is_repeated || crate::restore::precedes_restore(&tx.view(), UnixMillis::new(transfer.attempt))? {
                 account::recover(
                     tx,
                     clock,

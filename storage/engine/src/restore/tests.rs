@@ -114,3 +114,56 @@ fn restores_in_successive_seconds_repeat_no_uidvalidity() {
         }
     }
 }
+
+/// Three stores; shard 1 is on all of them, and shard 2 of a restricted placement is open.
+fn placed() -> MemoryStore {
+    use securanet_model::placement::{PlacementCommand, ReplicaState, ShardState};
+    let state = MemoryStore::new();
+    for command in crate::frozen::placement::commands() {
+        run(&state, GroupId::DIRECTORY, command);
+    }
+    let group = GroupId::new(2);
+    let replica = layout(&state).shards[1].listed()[0].id;
+    let advance = PlacementCommand::Advance { group, replica, state: ReplicaState::Member };
+    for command in [advance, PlacementCommand::SetShardState { group, state: ShardState::Open }] {
+        change(&state, DirectoryCommand::Placement(command));
+    }
+    state
+}
+
+fn layout(state: &MemoryStore) -> Layout {
+    restored::layout(&view(state, GroupId::DIRECTORY)).unwrap()
+}
+
+const RENEWAL: Renewal = Renewal { cluster: [9; 16], restored: START, now: START };
+
+#[test]
+fn renewed_layout_keeps_its_placements_and_lists_only_the_first_store() {
+    use securanet_model::placement::ReplicaState;
+    let state = placed();
+    let before = layout(&state);
+    renew_first(&state, &RENEWAL, &FirstStore { node: "new".parse().ok(), ..FirstStore::default() }).unwrap();
+    found(&state, "new");
+    let after = layout(&state);
+    assert!(after.placements == before.placements && after.shards[0].replicas.is_none());
+    let listed: Vec<_> = after.shards[1].listed().iter().map(|one| (one.node.as_str(), one.state)).collect();
+    assert_eq!(listed, [("new", ReplicaState::Member)]);
+    assert_eq!(level::level(&view(&state, GroupId::new(2))).unwrap(), Level::NEWEST);
+}
+
+#[test]
+fn waiting_shard_has_no_rows_until_a_further_machine_renews_it() {
+    let state = placed();
+    let second = GroupId::new(2);
+    let recorded = Origin { cluster: "01".to_owned(), time: START, written_before: None, renewed: START };
+    let first = FirstStore { node: "new".parse().ok(), waiting: vec![second], origin: Some(recorded.clone()) };
+    renew_first(&state, &RENEWAL, &first).unwrap();
+    found(&state, "new");
+    assert_eq!(layout(&state).shards.iter().map(|shard| shard.is_waiting()).collect::<Vec<_>>(), [false, true]);
+    let space = Space { group: second, generation: 0 };
+    assert!(securanet_kv::Read::scan(&state, &space.range(), Direction::Forward, 1).unwrap().is_empty());
+    renew_further(&state, Space { group: GroupId::DIRECTORY, generation: 0 }, &[second], START).unwrap();
+    assert_eq!(origin(&state, space).unwrap(), Some(recorded));
+    let typed = queries::is_in_doubt();
+    assert!((typed.unpack)(crate::answer(&state, space, &typed.query).unwrap()).unwrap());
+}

@@ -195,6 +195,9 @@ impl Layout {
         match replicas.iter().find(|replica| replica.id == id) {
             Some(listed) if listed.store == found.store => return Ok(()),
             Some(listed) => return Err(invalid(format!("replica {id} of shard {group} is on store {}", listed.node))),
+            None if id == super::RESTORED_REPLICA && !replicas.is_empty() => {
+                return Err(invalid(format!("shard {group} is restored on another store")));
+            }
             None => {}
         }
         replicas.retain(|replica| replica.store != found.store);

@@ -4,6 +4,7 @@
 //! before the first `PlacementCommand`, so earlier logs keep their effect.
 
 pub(super) mod choice;
+pub(crate) mod restored;
 mod rows;
 pub(super) mod rules;
 

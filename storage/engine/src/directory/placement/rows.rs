@@ -31,6 +31,8 @@ pub(super) enum Kind {
     Rule = 4,
     /// `source text 0 | entry id`: the entry's distinguished name.
     Location = 5,
+    /// No field: the origin of a cluster that is restored onto several machines; also in each shard of it.
+    Origin = 6,
 }
 
 /// Exists from `Start` on.

@@ -5,7 +5,7 @@
 
 use std::future::Future;
 
-use securanet_model::StoreError;
+use securanet_model::{StoreError, placement::RESTORED_REPLICA};
 use tokio::sync::watch;
 
 use crate::group::Group;
@@ -31,9 +31,10 @@ impl Group {
         *self.standing.is_aside.borrow()
     }
 
-    /// Whether requests and queries go to this replica. A leader always serves: no other replica could.
+    /// Whether requests and queries go to this replica. A leader always serves: no other replica could. But a
+    /// restored one waits for the layout, because another store may have restored the same shard.
     pub(crate) fn is_serving(&self) -> bool {
-        !self.is_aside() || self.raft.is_leader()
+        !self.is_aside() || (self.raft.is_leader() && self.replica_id() != RESTORED_REPLICA.get())
     }
 
     /// Whether the store is not ready because of this replica.

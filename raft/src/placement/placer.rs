@@ -11,7 +11,7 @@ use securanet_model::{
     Command, Freshness, GroupId, NodeName, ReplicaId, StoreError,
     deleted::DeletedCommand,
     nodes::{Node, NodeState, home_site},
-    placement::{PlacementCommand, PlacementName, ReplicaState, ShardState},
+    placement::{PlacementCommand, PlacementName, RESTORED_REPLICA, ReplicaState, ShardReplica, ShardState},
     queries::{self, TypedQuery},
 };
 
@@ -38,6 +38,11 @@ pub trait Surroundings: Send + Sync {
 
     /// The current reports of those of these stores that respond, this store included.
     fn reports(&self, stores: Vec<String>) -> BoxFuture<'_, BTreeMap<String, StoreReport>>;
+
+    /// Whether the backup of a shard would get a gap if its replica on `store` left now, and those on `others` stayed.
+    fn is_needed_for_backup(&self, _group: GroupId, _store: String, _others: Vec<String>) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(false))
+    }
 }
 
 /// Places the replicas of the groups that a store leads.
@@ -119,8 +124,7 @@ impl Placer {
     }
 
     fn plan(&self, known: &Known, group: GroupId, view: &View) -> Option<Action> {
-        let narrow = self.groups.links().into_iter().filter(|link| link.is_narrow()).map(|link| link.node).collect();
-        let mut limits = Limits::new(view, narrow);
+        let mut limits = Limits::new(view, self.narrow_stores());
         if group == GroupId::DIRECTORY {
             let default = known.layout.placements.get(&PlacementName::default())?;
             if !default.sites.is_empty() {
@@ -131,10 +135,39 @@ impl Placer {
         }
         // A shard that the directory group does not know is left as it is.
         match &known.layout.shard(group)?.replicas {
+            Some(replicas) if is_unregistered(view, replicas) => None,
             Some(replicas) => listed::plan(view, replicas, &limits.narrow),
             None if has_newer_member(view) => None,
             None => plan_within(view, &limits).map(Action::Change),
         }
+    }
+
+    /// Like [`Self::plan`], but a leaving replica that a backup still needs counts as a member, so that it delays no other
+    /// step.
+    async fn plan_with_backups(&self, known: &Known, group: GroupId, view: &View) -> Option<Action> {
+        let mut action = self.plan(known, group, view)?;
+        let Some(mut replicas) = known.layout.shard(group).and_then(|shard| shard.replicas.clone()) else {
+            return Some(action);
+        };
+        while let Action::Change(Step::Remove(id)) = action {
+            let member = view.members.iter().find(|member| member.replica == id && member.silent < view.gone_after);
+            let at = replicas.iter().position(|one| one.id == id && one.state == ReplicaState::Leaving);
+            let (Some(member), Some(at)) = (member, at) else { break };
+            let staying =
+                replicas.iter().filter(|one| matches!(one.state, ReplicaState::Joining | ReplicaState::Member));
+            let others: Vec<String> = staying.map(|one| one.node.to_string()).collect();
+            if !self.surroundings.is_needed_for_backup(group, member.node.clone(), others).await {
+                break;
+            }
+            // A replica of a removed store is planned for removal again, and is then no longer leaving.
+            (replicas[at].state, replicas[at].is_voter) = (ReplicaState::Member, member.voter);
+            action = listed::plan(view, &replicas, &self.narrow_stores())?;
+        }
+        Some(action)
+    }
+
+    fn narrow_stores(&self) -> BTreeSet<String> {
+        self.groups.links().into_iter().filter(|link| link.is_narrow()).map(|link| link.node).collect()
     }
 
     /// Plans again with current information, and executes the result. `due` is the result of the first plan.
@@ -153,7 +186,7 @@ impl Placer {
         let view = self.view(&known, &status, &blobs).filter(|_| status.term == before.term);
         let Some(mut view) = view else { return Ok(None) };
         view.stores.iter_mut().for_each(|store| store.has_room = !full.contains(&store.node));
-        let Some(action) = self.plan(&known, group, &view) else { return Ok(None) };
+        let Some(action) = self.plan_with_backups(&known, group, &view).await else { return Ok(None) };
         if needs_current_layout(&known, group, &action) && !needs_current_layout(&known, group, due) {
             self.read(Freshness::Now).await?;
             if self.known.as_ref() != Some(&known) {
@@ -217,6 +250,15 @@ impl Placer {
 
 fn is_listed(known: &Known, group: GroupId) -> bool {
     known.layout.shard(group).is_some_and(|shard| shard.replicas.is_some())
+}
+
+/// Whether the leader is a restored replica that the layout does not list on its store. Another store may have restored
+/// the same shard.
+fn is_unregistered(view: &View, replicas: &[ShardReplica]) -> bool {
+    let is_member = |one: &ShardReplica| {
+        view.members.iter().any(|member| member.replica == one.id && member.node == one.node.as_str())
+    };
+    view.leader == RESTORED_REPLICA && !replicas.iter().any(|one| one.id == RESTORED_REPLICA && is_member(one))
 }
 
 /// Whether an outdated layout could make this action harmful. All others also work while the directory group has no

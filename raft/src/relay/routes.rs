@@ -144,6 +144,7 @@ impl Router {
         for group in self.all() {
             let Some(listed) = layout.shard(group.id()).and_then(|shard| shard.replicas.as_ref()) else { continue };
             let own = listed.iter().find(|listed| listed.id.get() == group.replica_id());
+            let own = own.filter(|own| own.node.as_str() == self.network.node());
             group.set_aside(own.is_none_or(|own| own.state != ReplicaState::Member));
         }
     }

@@ -39,6 +39,15 @@ groups:
           summary: "the backup of {{ $labels.store }} fails, or that store does not respond"
           action: "`securanet status` shows the reason: key, credentials, destination, or a group without a leader."
           runbook: monitoring.md#backups
+      # One store that sees a backup of each shard is enough.
+      - alert: SecuranetShardWithoutBackup
+        expr: min(securanet_backup_uncovered_shards) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "some shards are in no current backup: their mail cannot be restored"
+          action: "`securanet status` names them. Add a store that has them to backup.stores, and check backup.site."
+          runbook: monitoring.md#backups
       - alert: SecuranetBackupDamaged
         expr: max by (store) (securanet_backup_damaged) == 1 or max by (store) (securanet_backup_lost_blobs) > 0
         for: 1m

@@ -31,12 +31,39 @@ pub trait Backups: Send + Sync + 'static {
 pub struct BackupStatus {
     /// The stores that write a backup, or that a node file names for it.
     pub writers: Vec<BackupWriter>,
+    /// The shards that may have mail, each with its backup over all writers.
+    #[serde(default)]
+    pub shards: Vec<BackupShard>,
     /// Stores that have not responded. They may write a backup too.
     pub silent_stores: Vec<String>,
     /// Whether purging, backups and synchronisation are paused, as after a restore of the cluster.
     pub is_paused: bool,
     /// What an operator must know. They are also among the problems of the status.
     pub problems: Vec<String>,
+}
+
+/// The backup of one shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupShard {
+    /// Its number.
+    pub shard: u32,
+    /// The responding stores that back it up.
+    pub stores: Vec<String>,
+    /// The newest time that one of them can restore, in milliseconds since 1970; null if none is known.
+    pub restorable_until_unix_millis: Option<u64>,
+    /// Whether it waits for `securanet backup restore-shards`.
+    pub is_waiting: bool,
+}
+
+/// A group that a store backs up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupGroup {
+    /// Its number; 0 is the directory group.
+    pub group: u32,
+    /// The first restorable time since its last gap, in milliseconds since 1970; null while it waits for a snapshot.
+    pub from_unix_millis: Option<u64>,
+    /// The newest restorable time; null if none is known.
+    pub until_unix_millis: Option<u64>,
 }
 
 /// The backup of one store.
@@ -46,8 +73,11 @@ pub struct BackupWriter {
     pub store: String,
     /// Whether it has reported a writer. If not, only `error` has a meaning.
     pub is_reported: bool,
-    /// The newest time that can be restored for all groups, in milliseconds since 1970; null if none is known.
+    /// The newest time that can be restored for all its groups, in milliseconds since 1970; null if none is known.
     pub restorable_until_unix_millis: Option<u64>,
+    /// The groups that it backs up; empty until it has started, and for a release that backs up all.
+    #[serde(default)]
+    pub groups: Vec<BackupGroup>,
     /// `directory`, `unlocked`, `governance` or `compliance` (the modes of S3 Object Lock), or `unknown`.
     pub protection: String,
     /// Why the protection is unknown.

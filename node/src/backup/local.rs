@@ -14,12 +14,19 @@ use std::{
 use parking_lot::Mutex;
 use securanet_backup::{
     destination::Protection,
-    writer::{Settings, Status},
+    writer::{Coverage, Settings, Status},
 };
 use securanet_blob::BlobStore;
-use securanet_gateway::{clock, model::directory::Cluster};
+use securanet_gateway::{
+    clock,
+    model::{
+        GroupId,
+        directory::Cluster,
+        placement::{ReplicaState, ShardReplica},
+    },
+};
 use securanet_raft::{Groups, LogHold};
-use securanet_wire::enrolment::proto::{BackupReport, BackupWriter};
+use securanet_wire::enrolment::proto::{BackupGroup, BackupReport, BackupShard, BackupWriter};
 use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
@@ -34,6 +41,7 @@ use super::{
     supervisor::{Supervised, Supervisor},
 };
 use crate::{
+    cluster::listed,
     config::{Config, backup::Backup},
     store::disk::DiskWatch,
 };
@@ -95,6 +103,7 @@ impl LocalBackup {
         let replicas = Replicas {
             groups: self.groups.clone(),
             hold,
+            site: config.site.clone(),
             blobs: blobs.clone(),
             disk: disk.clone(),
             runtime: Handle::current(),
@@ -144,15 +153,47 @@ impl LocalBackup {
     /// What this store knows by itself.
     pub(super) async fn report(&self) -> BackupReport {
         let paused = timeout(LOCAL_PATIENCE, source::is_paused(&self.groups)).await;
-        BackupReport { stores: self.named.clone(), writer: self.writer(), is_paused: matches!(paused, Ok(Ok(true))) }
+        let is_paused = matches!(paused, Ok(Ok(true)));
+        BackupReport { stores: self.named.clone(), writer: self.writer(), is_paused, shards: self.shards() }
+    }
+
+    fn shards(&self) -> Vec<BackupShard> {
+        let Some(layout) = listed::layout(&self.groups) else { return Vec::new() };
+        let shards = layout.shards_in_use().map(|shard| {
+            let restricted = layout.placement_of(shard.group).filter(|placement| placement.is_restricted);
+            BackupShard {
+                group: shard.group.get(),
+                restricted_placement: restricted.map(|placement| placement.name.to_string()).unwrap_or_default(),
+                is_waiting: shard.is_waiting(),
+            }
+        });
+        shards.collect()
     }
 
     /// The state of the writer; none if this store is no writer.
     pub(super) fn writer(&self) -> Option<BackupWriter> {
         let (config, _) = self.writes.as_ref()?;
         let Supervised { control, obstacle, .. } = self.shared.lock().clone();
-        let status = control.map(|control| control.status()).unwrap_or_default();
+        let mut status = control.map(|control| control.status()).unwrap_or_default();
+        if !status.groups.is_empty() {
+            // The writer's last step may be from before they arrived, and their old replicas must wait for it.
+            for group in self.listed_groups(config) {
+                if let Err(at) = status.groups.binary_search_by_key(&group, |covered| covered.group) {
+                    status.groups.insert(at, Coverage { group, from: None, until: None });
+                }
+            }
+        }
         Some(to_wire(status, obstacle, config.keep() + config.full_every()))
+    }
+
+    /// The shards that the layout gives to this store, and that it may write to its destination.
+    fn listed_groups(&self, config: &Backup) -> Vec<GroupId> {
+        let Some(layout) = listed::layout(&self.groups) else { return Vec::new() };
+        let is_own = |one: &ShardReplica| {
+            one.node.as_str() == self.node && matches!(one.state, ReplicaState::Joining | ReplicaState::Member)
+        };
+        let own = layout.shards.iter().filter(|shard| shard.listed().iter().any(is_own)).map(|shard| shard.group);
+        own.filter(|group| source::may_write(&layout, *group, config.site.as_ref())).collect()
     }
 }
 
@@ -166,7 +207,13 @@ pub(super) fn to_wire(status: Status, obstacle: Option<String>, lock_needed: Dur
         Some(Protection::Unknown(why)) => ("unknown", 0, why),
         None => ("unknown", 0, "the destination was not reached yet".to_owned()),
     };
+    let groups = status.groups.iter().map(|covered| BackupGroup {
+        group: covered.group.get(),
+        from_unix_millis: covered.from.map_or(0, |from| from.get()),
+        until_unix_millis: covered.until.map_or(0, |until| until.get()),
+    });
     BackupWriter {
+        groups: groups.collect(),
         restorable_until_unix_millis: status.restorable_until.map_or(0, |until| until.get()),
         is_full_pending: status.is_full_pending,
         is_chain_overdue: status.is_chain_overdue,

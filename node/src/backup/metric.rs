@@ -4,15 +4,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use metrics::gauge;
 use securanet_admin::{BackupStatus, BackupWriter};
-use securanet_gateway::listener::connection::Shutdown;
+use securanet_gateway::{clock, listener::connection::Shutdown};
 
-use super::{review, survey::BackupSurvey};
+use super::{review, shards, survey::BackupSurvey};
 
 /// Interval at which each store asks the others: cheap, and frequent enough for alerts.
 const MEASURE: Duration = Duration::from_secs(30);
 
 const WRITERS: &str = "securanet_backup_writers";
 const PAUSED: &str = "securanet_backup_paused";
+const UNCOVERED: &str = "securanet_backup_uncovered_shards";
 const RESTORABLE: &str = "securanet_backup_restorable_timestamp_seconds";
 const FAILING: &str = "securanet_backup_failing";
 const DAMAGED: &str = "securanet_backup_damaged";
@@ -30,6 +31,7 @@ pub(crate) fn describe() {
         RESTORABLE,
         "the newest time that a store's backup can restore, in seconds since 1970; 0 if none is known, NaN for a former writer"
     );
+    metrics::describe_gauge!(UNCOVERED, "shards of which no store has a backup from the last 15 minutes");
     metrics::describe_gauge!(FAILING, "1 while a store's backup fails, or the store does not respond");
     metrics::describe_gauge!(DAMAGED, "1 from the discovery of damage in a backup until a new chain is complete");
     metrics::describe_gauge!(LOST_BLOBS, "message parts that a backup lacks, because no store has them");
@@ -69,10 +71,11 @@ impl BackupSurvey {
 }
 
 /// `stores` has those with gauges: a store that no longer writes must raise no alert.
-#[allow(clippy::cast_precision_loss, reason = "at most 256")]
+#[allow(clippy::cast_precision_loss, reason = "at most 1,023")]
 fn publish(status: &BackupStatus, stores: &mut BTreeSet<String>) {
     gauge!(WRITERS).set(status.writers.len() as f64);
     gauge!(PAUSED).set(f64::from(status.is_paused));
+    gauge!(UNCOVERED).set(shards::uncovered(status, clock::now()) as f64);
     let current: BTreeSet<String> = status.writers.iter().map(|writer| writer.store.clone()).collect();
     for store in stores.difference(&current) {
         publish_writer(&BackupWriter { store: store.clone(), is_reported: true, ..BackupWriter::default() });

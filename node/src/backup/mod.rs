@@ -7,6 +7,7 @@ pub(crate) mod local;
 pub(crate) mod metric;
 mod review;
 pub(crate) mod service;
+pub(crate) mod shards;
 mod source;
 mod supervisor;
 pub(crate) mod survey;

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use securanet_admin::{BackupStatus, BackupWriter};
+use securanet_admin::{BackupGroup, BackupStatus, BackupWriter};
 use securanet_gateway::model::UnixMillis;
 use securanet_wire::enrolment::proto;
 
+use super::shards;
+
 /// The same limit as that of the alert.
-const AGE_MINUTES_MAX: u64 = 15;
+pub(super) const AGE_MINUTES_MAX: u64 = 15;
 const PAUSED: &str = "purging of deleted mail, backups and synchronisation are paused, as after a restore: check the \
                       data, then run `securanet backup resume` on a store";
 
@@ -30,7 +32,10 @@ pub(super) fn status(reports: &Reports, mut expected: BTreeSet<String>, now: Uni
     let is_paused = reports.values().flatten().any(|report| report.is_paused);
     let mut problems = Vec::from_iter(is_paused.then(|| PAUSED.to_owned()));
     problems.extend(writers.iter().flat_map(|writer| problems_of(writer, is_paused, now)));
-    BackupStatus { writers, silent_stores, is_paused, problems }
+    let listed = shards::listed(reports);
+    let of_shards: Vec<_> = listed.iter().map(|shard| shards::review(shard, &writers)).collect();
+    problems.extend(shards::problems(&listed, &of_shards, !writers.is_empty() && !is_paused));
+    BackupStatus { writers, shards: of_shards, silent_stores, is_paused, problems }
 }
 
 fn writer(store: String, reports: &Reports) -> BackupWriter {
@@ -54,8 +59,15 @@ pub(super) fn from_wire(store: String, writer: &proto::BackupWriter) -> BackupWr
         "unlocked" => (Some(false), None),
         _ => (None, None),
     };
+    let time = |millis: u64| (millis > 0).then_some(millis);
+    let groups = writer.groups.iter().map(|group| BackupGroup {
+        group: group.group,
+        from_unix_millis: time(group.from_unix_millis),
+        until_unix_millis: time(group.until_unix_millis),
+    });
     BackupWriter {
         store,
+        groups: groups.collect(),
         is_reported: true,
         restorable_until_unix_millis: Some(writer.restorable_until_unix_millis).filter(|until| *until > 0),
         protection: writer.protection.clone(),
@@ -116,7 +128,7 @@ mod tests {
 
     fn review(of_writer: Status, is_paused: bool) -> BackupStatus {
         let writer = Some(to_wire(of_writer, None, Duration::from_secs(59 * 86_400 + 1)));
-        let report = proto::BackupReport { stores: Vec::new(), writer, is_paused };
+        let report = proto::BackupReport { stores: Vec::new(), writer, is_paused, shards: Vec::new() };
         status(&Reports::from([("a".to_owned(), Some(report))]), BTreeSet::new(), NOW)
     }
 

@@ -8,17 +8,21 @@ use securanet_blob::BlobStore;
 use securanet_gateway::{
     clock,
     model::{
-        BlobId, GroupId, StoreError, UnixMillis,
+        BlobId, GroupId, SiteName, StoreError, UnixMillis,
         level::Level,
+        placement::{Layout, ReplicaState},
         policy::{CLUSTER_PAUSED, Scope},
         queries,
         report::LogPosition,
     },
 };
-use securanet_raft::{ArchivedEntry, Groups, HeldState, LogHold};
+use securanet_raft::{ArchivedEntry, GroupStatus, Groups, HeldState, LogHold};
 use tokio::{runtime::Handle, sync::watch, time::timeout};
 
-use crate::{cluster::member::query_local_directory, store::disk::DiskWatch};
+use crate::{
+    cluster::{listed, member::query_local_directory},
+    store::disk::DiskWatch,
+};
 
 /// Enough for an election. A group that needs longer is left to the next round, so that it delays no other.
 const GROUP_PATIENCE: Duration = Duration::from_secs(10);
@@ -28,6 +32,8 @@ const GROUP_PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct Replicas {
     pub(super) groups: Groups,
     pub(super) hold: Arc<LogHold>,
+    /// The site of the destination.
+    pub(super) site: Option<SiteName>,
     pub(super) blobs: Arc<BlobStore>,
     pub(super) disk: Arc<DiskWatch>,
     pub(super) runtime: Handle,
@@ -56,6 +62,34 @@ async fn in_time<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result
     }
 }
 
+/// Whether a replica is complete, and its mail may be written at the destination's site.
+fn is_due(layout: Option<&Layout>, status: &GroupStatus, site: Option<&SiteName>) -> bool {
+    if status.group == GroupId::DIRECTORY {
+        return true;
+    }
+    let is_complete = listed::replicas(layout, status.group).is_none_or(|replicas| {
+        replicas.iter().filter(|one| one.id.get() == status.replica).any(|one| match one.state {
+            ReplicaState::Member => true,
+            // It may leave before it has received anything.
+            ReplicaState::Leaving => status.applied.is_some(),
+            ReplicaState::Founding | ReplicaState::Joining | ReplicaState::Removed => false,
+        })
+    });
+    is_complete && layout.is_some_and(|layout| may_write(layout, status.group, site))
+}
+
+/// Whether a shard is known, and its mail may be written to a destination at this site.
+pub(super) fn may_write(layout: &Layout, shard: GroupId, site: Option<&SiteName>) -> bool {
+    layout
+        .placement_of(shard)
+        .is_some_and(|placement| site.map_or(!placement.is_restricted, |site| placement.allows(site)))
+}
+
+/// Whether the layout is current. Until the directory group has replayed its log, it may be one of long ago.
+fn knows_layout(statuses: &[GroupStatus]) -> bool {
+    statuses.iter().any(|status| status.group == GroupId::DIRECTORY && status.replayed)
+}
+
 impl Replicas {
     /// Waits for the result, unless the writer must stop.
     fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
@@ -76,7 +110,25 @@ impl Source for Replicas {
     }
 
     fn groups(&self) -> Vec<GroupId> {
-        self.groups.ids().collect()
+        let mut statuses = self.groups.status();
+        let layout = listed::layout(&self.groups);
+        let is_current = layout.is_some() && knows_layout(&statuses);
+        statuses.retain(|status| {
+            let is_due = is_due(layout.as_deref(), status, self.site.as_ref());
+            if is_current && !is_due {
+                self.hold.keep(status.group, None);
+            }
+            is_due
+        });
+        statuses.iter().map(|status| status.group).collect()
+    }
+
+    fn has_left(&self, group: GroupId) -> bool {
+        !self.groups.has(group) || (listed::layout(&self.groups).is_some() && knows_layout(&self.groups.status()))
+    }
+
+    fn last_shard(&self) -> Option<u32> {
+        listed::layout(&self.groups)?.shards_in_use().map(|shard| shard.group.get()).max()
     }
 
     fn level(&self) -> Level {

@@ -138,6 +138,7 @@ impl DataDirectory {
     /// Reads the file when a node starts, and checks it against the configuration. A single node creates it.
     pub(crate) fn open(data: &Path, config: &Config) -> anyhow::Result<Self> {
         let place = data.display();
+        restoring::check_shards_complete(data)?;
         let made = match (Self::read(data)?, &config.cluster) {
             (None, None) => {
                 let made = Self::new(config.store.shards, None);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use securanet_admin::Backups;
+use securanet_admin::{BackupStatus, Backups};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
@@ -22,7 +22,10 @@ use securanet_raft::MoveConditions;
 use tokio::{sync::Notify, time::sleep};
 
 use super::{inventory, listed};
-use crate::{backup::survey::BackupSurvey, status::survey::Survey};
+use crate::{
+    backup::{shards, survey::BackupSurvey},
+    status::survey::Survey,
+};
 
 /// The stores are asked at most this often.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -72,8 +75,8 @@ impl MoveConditions for Conditions {
         self.holds(|known| known.all_stores(target, has_entry))
     }
 
-    fn is_backed_up(&self, _target: GroupId, _index: u64, committed: UnixMillis) -> bool {
-        self.holds(|known| known.backed_up_until_millis >= committed.get())
+    fn is_backed_up(&self, target: GroupId, _index: u64, committed: UnixMillis) -> bool {
+        self.holds(|known| shards::is_backed_up(&known.backup, target, committed))
     }
 }
 
@@ -83,8 +86,7 @@ struct Known {
     layout: Option<Arc<Layout>>,
     /// All stores; none for one that does not respond.
     stores: BTreeMap<String, Option<Inventory>>,
-    /// All backups can restore this time; the greatest value if there is none.
-    backed_up_until_millis: u64,
+    backup: BackupStatus,
 }
 
 impl Known {
@@ -97,15 +99,7 @@ impl Known {
         };
         let (reports, backup) = tokio::join!(inventory::of_stores(survey, names), backups.status());
         let stores = reports.into_iter().map(|(node, report)| (node, report.ok().map(|report| report.inventory)));
-        let times = backup.writers.iter().map(|writer| writer.restorable_until_unix_millis.unwrap_or(0));
-        // A silent store may be the only writer.
-        let without_writers = if backup.silent_stores.is_empty() { u64::MAX } else { 0 };
-        Self {
-            at: Instant::now(),
-            layout: listed::layout(&survey.groups),
-            stores: stores.collect(),
-            backed_up_until_millis: times.min().unwrap_or(without_writers),
-        }
+        Self { at: Instant::now(), layout: listed::layout(&survey.groups), stores: stores.collect(), backup }
     }
 
     /// Whether all stores of a shard have responded and meet a condition.
@@ -151,7 +145,7 @@ mod tests {
         {
             let stores = BTreeMap::from([("a".to_owned(), store(0, 1000)), ("b".to_owned(), other)]);
             let layout = Some(Arc::new(Layout::initial(1)));
-            let known = Known { at: Instant::now(), layout, stores, backed_up_until_millis: 0 };
+            let known = Known { at: Instant::now(), layout, stores, backup: BackupStatus::default() };
             conditions.known.store(Some(Arc::new(known)));
             assert_eq!(conditions.has_room(GroupId::new(1), 10), expected);
         }

@@ -7,24 +7,28 @@ use std::{
 };
 
 use futures::future::{BoxFuture, OptionFuture, join};
+use securanet_admin::Backups;
 use securanet_gateway::{
     listener::connection::Shutdown,
-    model::{NodeName, report::NodeReport},
+    model::{GroupId, NodeName, report::NodeReport},
 };
 use securanet_raft::placement::{Coordinator, Placer, StoreReport, Surroundings};
 use tokio::sync::Mutex;
 
 use super::{inventory, reports};
-use crate::status::survey::Survey;
+use crate::{
+    backup::{shards, survey::BackupSurvey},
+    status::survey::Survey,
+};
 
 /// Free disk space is requested from the stores only when a step is due, and at most this often.
 const ASK_AGAIN: Duration = Duration::from_secs(15);
 
 /// Places replicas and maintains the layout, until the node drains. A single node has only a layout.
-pub(crate) async fn place_until(survey: Survey, shutdown: Shutdown) {
+pub(crate) async fn place_until(survey: Survey, backups: Arc<BackupSurvey>, shutdown: Shutdown) {
     let groups = survey.groups.clone();
     let is_member = survey.member.is_some();
-    let stores = Arc::new(Stores { survey, full: Mutex::default() });
+    let stores = Arc::new(Stores { survey, backups, full: Mutex::default() });
     let placer = OptionFuture::from(is_member.then(|| Placer::new(groups.clone(), stores.clone()).run()));
     tokio::select! {
         () = shutdown.draining() => {}
@@ -34,6 +38,7 @@ pub(crate) async fn place_until(survey: Survey, shutdown: Shutdown) {
 
 struct Stores {
     survey: Survey,
+    backups: Arc<BackupSurvey>,
     /// The stores with full disks, and when they were requested.
     full: Mutex<Option<(Instant, BTreeSet<String>)>>,
 }
@@ -58,6 +63,10 @@ impl Surroundings for Stores {
             *known = Some((Instant::now(), full.clone()));
             full
         })
+    }
+
+    fn is_needed_for_backup(&self, group: GroupId, store: String, others: Vec<String>) -> BoxFuture<'_, bool> {
+        Box::pin(async move { shards::is_needed(&self.backups.status().await, group, &store, &others) })
     }
 
     fn reports(&self, stores: Vec<String>) -> BoxFuture<'_, BTreeMap<String, StoreReport>> {

@@ -15,6 +15,8 @@ use securanet_kv::rocks::make_directory;
 use super::membership::{self, DataDirectory};
 
 const MARKER: &str = "restore.incomplete";
+/// The same for shards that are added to a store.
+const SHARDS_MARKER: &str = "restore-shards.incomplete";
 /// Every ext4 file system has it.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -33,6 +35,27 @@ pub(super) fn check_not_restoring(data: &Path) -> anyhow::Result<()> {
         data.display()
     );
     Ok(())
+}
+
+/// Refuses to start a node whose shards are restored in part.
+pub(super) fn check_shards_complete(data: &Path) -> anyhow::Result<()> {
+    ensure!(
+        !data.join(SHARDS_MARKER).exists(),
+        "{}: a restore of shards is running or was interrupted: run `securanet backup restore-shards` again",
+        data.display()
+    );
+    Ok(())
+}
+
+/// Durably sets or removes the marker of a restore of shards. The caller has the databases open, which excludes others.
+pub(crate) fn mark_shards(data: &Path, is_restoring: bool) -> anyhow::Result<()> {
+    let marker = data.join(SHARDS_MARKER);
+    let changed = match (is_restoring, marker.exists()) {
+        (true, false) => fs::write(&marker, ""),
+        (false, true) => fs::remove_file(&marker),
+        _ => Ok(()),
+    };
+    changed.and_then(|()| File::open(data)?.sync_all()).with_context(|| marker.display().to_string())
 }
 
 /// Refuses a folder that has a file, also in a subfolder. A missing one is empty.

@@ -17,7 +17,7 @@ use securanet_backup::{
     BackupKey,
     destination::{Bucket, BucketSettings, Credentials, Destination, Directory},
 };
-use securanet_gateway::model::{NodeName, policy::seconds_of};
+use securanet_gateway::model::{NodeName, SiteName, policy::seconds_of};
 use serde::Deserialize;
 
 use super::{Config, ConfigError, check::InvalidValue, roles::invalid};
@@ -39,6 +39,8 @@ pub(crate) struct Backup {
     pub(crate) stores: Vec<NodeName>,
     /// The destination: `s3://BUCKET/FOLDER`, or a directory outside the data directory.
     url: String,
+    /// The site at which the destination is. Restricted placements are backed up only if they include it. Default: none.
+    pub(crate) site: Option<SiteName>,
     /// The URL of the S3 server; plain HTTP only on loopback. Default: AWS.
     endpoint: Option<String>,
     /// The region of the bucket. Default: `us-east-1`.

@@ -137,11 +137,11 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
-        tasks.spawn(placer::place_until(survey.clone(), shutdown.clone()));
         backup.start(data, &cluster, &stores.blobs, &disk);
         let others = member.as_ref().map(|member| (member.peers.clone(), member.node_list.clone()));
         let backups = BackupSurvey::new(config, Some(backup), others);
         tasks.spawn(backups.clone().measure_until(shutdown.clone()));
+        tasks.spawn(placer::place_until(survey.clone(), backups.clone(), shutdown.clone()));
         tasks.spawn(move_conditions::supply_until(survey.clone(), backups.clone(), shutdown.clone()));
         let readiness = StoreReadiness::start(StoreClient::new(store.clone()), &survey, shutdown, tasks);
         tracing::info!(shards = cluster.shards, "store open");

@@ -4,5 +4,6 @@
 mod destinations;
 mod faults;
 mod locks;
+mod machines;
 mod outbound;
 mod points_in_time;

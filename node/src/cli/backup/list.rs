@@ -167,7 +167,7 @@ fn print_cluster(cluster: &Cluster) {
     for (group, until) in behind(cluster) {
         match until {
             Some(until) => say!("  behind      group {group} ends at {}", moment::format(until)),
-            None => say!("  behind      group {group} has no snapshot yet"),
+            None => say!("  behind      group {group} has no snapshot yet in this destination"),
         }
     }
     if !cluster.chains.is_empty() {

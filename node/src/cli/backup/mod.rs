@@ -32,6 +32,8 @@ pub(crate) enum Backup {
     Restore(account::Restore),
     /// Rebuild the whole cluster in an empty data directory. The node must be stopped.
     RestoreCluster(cluster::RestoreCluster),
+    /// Restore shards that wait since `restore-cluster`, on a store that has joined. The node must be stopped.
+    RestoreShards(cluster::RestoreShards),
     /// End the pause of purging, backup and synchronisation that follows `restore-cluster`.
     Resume,
 }
@@ -47,6 +49,7 @@ pub(crate) async fn backup(node_file: &Path, action: Backup) -> anyhow::Result<(
         Backup::Browse(arguments) => repository::blocking(node_file, |file| account::browse(file, arguments)).await,
         Backup::Restore(arguments) => account::restore(node_file, arguments).await,
         Backup::RestoreCluster(arguments) => cluster::restore_cluster(node_file, arguments).await,
+        Backup::RestoreShards(arguments) => cluster::restore_shards(node_file, arguments).await,
         Backup::Resume => run::resume(node_file).await,
     }
 }

@@ -56,6 +56,11 @@ pub(super) async fn run(node_file: &Path, arguments: Run) -> anyhow::Result<()> 
     for store in &status.silent_stores {
         eprintln!("warning: store {} does not respond; it is not known whether it writes a backup", visible(store));
     }
+    let unwritten = status.shards.iter().filter(|shard| shard.stores.is_empty());
+    let unwritten: Vec<String> = unwritten.map(|shard| shard.shard.to_string()).collect();
+    if !unwritten.is_empty() {
+        bail!("the backup is incomplete: no store has written shard {}", unwritten.join(", "));
+    }
     Ok(())
 }
 

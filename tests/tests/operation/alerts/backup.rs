@@ -18,6 +18,7 @@ pub(super) fn cases() -> Vec<(&'static str, Vec<Series>)> {
         ("SecuranetBackupDamaged", flag(r#"securanet_backup_lost_blobs{store="a"}"#)),
         ("SecuranetBackupLockTooShort", flag(r#"securanet_backup_lock_too_short{store="a"}"#)),
         ("SecuranetBackupChainOverdue", flag(r#"securanet_backup_chain_overdue{store="a"}"#)),
+        ("SecuranetShardWithoutBackup", flag("securanet_backup_uncovered_shards")),
         ("SecuranetBackupPaused", flag("securanet_backup_paused")),
     ]
 }

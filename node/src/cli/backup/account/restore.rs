@@ -78,6 +78,9 @@ fn open(snapshot: &Snapshot, arguments: &Restore, api: &AdminApi, runtime: &Hand
     let own = snapshot.account.address.to_string();
     let address = arguments.to.as_deref().map_or(own.as_str(), str::trim);
     let destination = runtime.block_on(Destination::open(api, address, &snapshot.account))?;
+    let shown = runtime.block_on(api.get(&format!("/v1/accounts/{}", crate::api::escape(address))))?;
+    let shard = shown["group"].as_u64().and_then(|group| u32::try_from(group).ok());
+    snapshot.check_target(shard.map(securanet_gateway::model::GroupId::new))?;
     if !destination.is_original() && arguments.to.is_none() && !arguments.yes {
         let question = format!("{address} now belongs to another account. Add the former account's mail to it?");
         ensure!(confirm(&question)?, "nothing was restored: confirm with --yes, or name an account with --to");

@@ -1,19 +1,22 @@
 //! Finds the account of an address in the directory group's snapshot, and opens the snapshot of its shard.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use indicatif::ProgressBar;
 use securanet_backup::read::{Cluster, SnapshotView};
 use securanet_engine::inventory::{Absent, Inventory, Message};
 use securanet_gateway::{
     contacts::SETTINGS_BOOK,
     mail::name,
-    model::{Address, GroupId, Query, UnixMillis, contacts::Book, directory::Account, queries},
+    model::{Address, GroupId, Query, UnixMillis, contacts::Book, directory::Account, placement::Layout, queries},
 };
 
 use super::Origin;
-use crate::{config::backup::Backup, moment};
+use crate::{
+    config::{Config, backup::Backup},
+    moment,
+};
 
 /// An account in a snapshot.
 pub(super) struct Snapshot {
@@ -22,6 +25,8 @@ pub(super) struct Snapshot {
     pub(super) view: SnapshotView,
     /// When the directory group's snapshot was taken.
     pub(super) directory_time: UnixMillis,
+    /// The layout in that snapshot.
+    layout: Option<Layout>,
     pub(super) account: Account,
     /// When it was removed.
     pub(super) removed: Option<UnixMillis>,
@@ -46,7 +51,8 @@ impl Snapshot {
         if forms.is_empty() {
             Address::parse(typed).with_context(|| format!("{typed:?} is not an address"))?;
         }
-        let cluster = origin.backups.cluster(&Backup::load(node_file)?, bar)?;
+        let settings = Backup::load(node_file)?;
+        let cluster = origin.backups.cluster(&settings, bar)?;
         let directory = cluster.snapshot(GroupId::DIRECTORY, origin.time())?;
         let mut accounts = accounts(&directory, &forms)?;
         // The address of an employee who has left is often an alias of another one, whose mail is not meant.
@@ -66,8 +72,35 @@ impl Snapshot {
             .with_context(|| format!("choose the account of {typed} with --account-id: {}", describe(&others)))?;
         others.remove(chosen);
         let (account, removed) = accounts.remove(chosen);
-        let view = cluster.snapshot(account.group, origin.time())?;
-        Ok(Self { directory_time: directory.time(), cluster, view, account, removed, others })
+        let view = find(&cluster, &account, origin.time())?;
+        let layout = directory.layout()?;
+        let placement = layout.as_ref().and_then(|layout| layout.placement_of(view.space().group));
+        if let Some(placement) = placement.filter(|placement| placement.is_restricted) {
+            // A file with only [backup] counts as being at the destination's site.
+            let own = Config::load(node_file).ok().and_then(|config| Some(config.cluster?.site));
+            ensure!(
+                own.or(settings.site).is_some_and(|site| placement.allows(&site)),
+                "the mail of {} is restricted to the sites of placement {}: run this on a node at one of them",
+                account.address,
+                placement.name
+            );
+        }
+        Ok(Self { directory_time: directory.time(), cluster, view, layout, account, removed, others })
+    }
+
+    /// Refuses a shard that would store restricted mail at other sites, or that the snapshot does not know.
+    pub(super) fn check_target(&self, shard: Option<GroupId>) -> anyhow::Result<()> {
+        let of = |group: GroupId| self.layout.as_ref()?.placement_of(group);
+        let Some(own) = of(self.view.space().group).filter(|own| own.is_restricted) else { return Ok(()) };
+        ensure!(
+            shard
+                .and_then(of)
+                .is_some_and(|other| other.is_restricted && other.all_sites().all(|site| own.allows(site))),
+            "this mail is restricted to placement {0}, and the account that would get it is not known to be there: move \
+             it with `securanet account move ADDRESS --to {0}`, or name another account with --to",
+            own.name
+        );
+        Ok(())
     }
 
     /// The mailboxes, messages and contacts.
@@ -86,7 +119,7 @@ impl Snapshot {
     /// Says what is read, and what it cannot contain.
     pub(super) fn description(&self, time: Option<UnixMillis>) -> Vec<String> {
         let taken = moment::format(self.view.time());
-        let Account { address, id, created, group, .. } = &self.account;
+        let Account { address, id, created, .. } = &self.account;
         let removed = self.removed.map(|time| format!(", removed {}", moment::format(time))).unwrap_or_default();
         let chain = self.view.chain().name();
         let mut lines = vec![format!("{address} (account {id}{removed}) in the snapshot of {taken}, chain {chain}")];
@@ -97,7 +130,7 @@ impl Snapshot {
                 lines.push(format!("present: the messages that the account had at {asked}, also those deleted since"));
                 if time < *created {
                     lines.push(format!("the account was created later, at {}", moment::format(*created)));
-                } else if earlier(&self.cluster, *group, self.view.time()).is_none() {
+                } else if earlier(&self.cluster, self.view.space().group, self.view.time()).is_none() {
                     lines.push("this is the oldest snapshot: mail that was purged before it is not included".into());
                 }
             }
@@ -107,6 +140,41 @@ impl Snapshot {
         }
         lines
     }
+}
+
+/// The first snapshot after a time that has the account, else the newest. One that has moved may be in any shard.
+fn find(cluster: &Cluster, account: &Account, time: Option<UnixMillis>) -> anyhow::Result<SnapshotView> {
+    let has_account = |view: &SnapshotView| anyhow::Ok(Inventory::open(view, view.space(), account.id)?.is_ok());
+    let own = cluster.snapshot(account.group, time);
+    if let Ok(view) = &own
+        && account.epoch.get() == 0
+        && has_account(view)?
+    {
+        return Ok(own?);
+    }
+    let mut marks = Vec::new();
+    for chain in &cluster.chains {
+        for period in chain.periods().iter().filter(|period| period.group != GroupId::DIRECTORY) {
+            marks.extend(period.snapshots.iter().map(|mark| (chain, period.group, mark)));
+        }
+    }
+    let is_after = |mark: UnixMillis| time.is_some_and(|time| mark >= time);
+    marks.sort_by_key(|(_, _, mark)| if is_after(mark.time) { (0, mark.time.get()) } else { (1, !mark.time.get()) });
+    // Two of each shard: the first ones of source and target may both have missed the move.
+    let mut tried: BTreeMap<(GroupId, bool), u8> = BTreeMap::new();
+    for (chain, group, mark) in marks {
+        let count = tried.entry((group, is_after(mark.time))).or_default();
+        if *count < 2 {
+            *count += 1;
+            let view = SnapshotView::open(chain, group, mark)?;
+            if has_account(&view)? {
+                // Otherwise it was purged, and an older snapshot is not what was asked for.
+                let has_moved = account.epoch.get() > 0 || group != account.group;
+                return Ok(if has_moved { view } else { own? });
+            }
+        }
+    }
+    Ok(own?)
 }
 
 /// Calls `each` with all messages, ascending by id.

@@ -12,6 +12,11 @@ use crate::{config::Config, moment, terminal::say};
 /// Accounts or blobs that one list names.
 const LISTED_MAX: usize = 20;
 
+/// A list for `--shards`.
+pub(super) fn numbers(groups: &[GroupId]) -> String {
+    groups.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
 pub(super) fn print_plan(cluster: &str, plan: &Plan, data: &Path) {
     say!("cluster  {cluster}, {} shards", plan.shards);
     say!("time     {}", moment::format(plan.time()));
@@ -56,13 +61,18 @@ fn print_list<T>(title: &str, items: &[T], describe: impl Fn(&T) -> String) {
     }
 }
 
-pub(super) fn print_next_steps(node_file: &Path, config: &Config, renewed: &Renewed) {
+pub(super) fn print_next_steps(node_file: &Path, config: &Config, renewed: &Renewed, waiting: &[GroupId]) {
     println!("\nNext steps:");
     say!("- Start this node: `systemctl start securanet`, or `securanet run --config {}`", node_file.display());
     if config.enrolment.is_some() {
         println!("- Start the other nodes with empty data directories; they join by themselves");
     } else if config.cluster.is_some() {
         println!("- Let the other nodes join with empty data directories: `securanet node token`, `securanet join`");
+    }
+    if !waiting.is_empty() {
+        let shards = numbers(waiting);
+        say!("- Stop a store that has joined, and restore some or all of the waiting shards there:");
+        say!("  `securanet backup restore-shards --shards {shards}`");
     }
     println!("- Repeat later changes of accounts, above all revoked passwords");
     if renewed.outbound.held > 0 {

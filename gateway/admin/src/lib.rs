@@ -69,7 +69,7 @@ use std::{sync::Arc, time::Duration};
 use axum::Router;
 use securanet_gateway::{contacts::AddressBooks, source::Sources, store::client::StoreClient};
 
-pub use backup::{BackupRun, BackupStatus, BackupWriter, Backups};
+pub use backup::{BackupGroup, BackupRun, BackupShard, BackupStatus, BackupWriter, Backups};
 pub use error::{ApiError, Problem};
 pub use gateways::{GatewayProfile, PublicService};
 pub use guard::Peer;

@@ -35,6 +35,7 @@ page!(enrolment, "enrolment.md");
 page!(upgrading, "upgrading.md");
 page!(backup, "backup.md");
 page!(backup_storage, "backup_storage.md");
+page!(backup_shards, "backup_shards.md");
 page!(restore_account, "restore_account.md");
 page!(directory_copy, "directory_copy.md");
 page!(migration, "migration.md");

@@ -8,13 +8,16 @@ use securanet_model::{
     placement::{PlacementCommand, ReplicaState, ShardState},
 };
 
-use super::survey::{Replica, ShardView, Survey};
+use super::{
+    StoreView,
+    survey::{Replica, ShardView, Survey},
+};
 
 pub(super) fn step(survey: &Survey<'_>, shard: &ShardView<'_>) -> Option<PlacementCommand> {
     if let Some(step) = forget(shard) {
         return Some(step);
     }
-    if has_failed_to_start(shard) {
+    if has_failed_to_start(shard) && is_known_to_be_empty(survey, shard) {
         return found_again(survey, shard);
     }
     cancel(shard)
@@ -31,14 +34,28 @@ fn forget(shard: &ShardView<'_>) -> Option<PlacementCommand> {
     Some(PlacementCommand::Forget { group: shard.shard.group, replica: replica.listed.id })
 }
 
-/// Whether a shard that never had mail has lost its majority. After a recovery of the directory group, a shard with
-/// mail may be listed as being created, so the reports count too.
+/// Whether a shard has lost its majority before it was opened.
 fn has_failed_to_start(shard: &ShardView<'_>) -> bool {
     let voters = || shard.replicas.iter().filter(|replica| replica.is_established() && replica.listed.is_voter);
-    let mut reports = shard.replicas.iter().filter_map(|replica| replica.report);
     shard.shard.state == ShardState::Creating
         && 2 * voters().filter(|replica| replica.is_lost()).count() >= voters().count()
-        && reports.all(|report| report.accounts == 0 && report.size_bytes == 0)
+}
+
+/// After a recovery of the directory group, a shard with mail may be listed as being created, with only some of its
+/// replicas. So each store that may have one must have reported, listed or not.
+fn is_known_to_be_empty(survey: &Survey<'_>, shard: &ShardView<'_>) -> bool {
+    let is_empty = |store: &StoreView| match &store.inventory {
+        Some(inventory) => {
+            let mut reports = inventory.replicas.iter().filter(|report| report.group == shard.shard.group);
+            reports.all(|report| report.accounts == 0 && report.size_bytes == 0)
+        }
+        None => store.is_gone || !shard.placement.includes(&store.node.facts.site),
+    };
+    // A recovery removes stores. The survivors may stay stopped for long enough to count as gone.
+    let left = || shard.replicas.iter().filter(|replica| replica.listed.state != ReplicaState::Removed);
+    let may_have_survived = left().any(|replica| replica.store.is_none())
+        && left().any(|replica| replica.store.is_some_and(|store| store.inventory.is_none()));
+    !may_have_survived && survey.stores.values().all(|store| is_empty(store.view))
 }
 
 /// Removes all replicas, the lost ones last so that the cause stays visible, and begins again with a fresh id.

@@ -280,3 +280,35 @@ fn random_changes_converge_to_the_placements() {
         }
     }
 }
+
+#[test]
+fn shard_with_mail_is_not_founded_again_after_a_recovery() {
+    // The recovered directory group has shard 1 as being created: a1 founds it, b1 joins, and c1 is not listed.
+    let recovered = || {
+        let mut cluster = three(&[GIB]);
+        let shard = &mut cluster.model.outcome.layout.shards[0];
+        shard.state = ShardState::Creating;
+        let replicas = shard.replicas.as_mut().unwrap();
+        replicas.truncate(2);
+        (replicas[0].state, replicas[1].state) = (ReplicaState::Leaving, ReplicaState::Joining);
+        cluster.store("a1").node.state = NodeState::Removed;
+        cluster
+    };
+    let removes = |cluster: &Cluster| {
+        matches!(plan(&cluster.input()), Some(PlacementCommand::Advance { state: ReplicaState::Removed, .. }))
+    };
+    let empty = |cluster: &mut Cluster, name: &str| cluster.store(name).inventory.as_mut().unwrap().replicas.clear();
+    let mut cluster = recovered();
+    empty(&mut cluster, "b1");
+    assert!(!removes(&cluster), "an unlisted replica has mail");
+    cluster.store("c1").inventory = None;
+    assert!(!removes(&cluster), "a store has not reported yet");
+    let mut cluster = recovered();
+    empty(&mut cluster, "c1");
+    cluster.fail("b1");
+    assert!(!removes(&cluster), "the survivor is still stopped");
+    let mut cluster = recovered();
+    empty(&mut cluster, "b1");
+    empty(&mut cluster, "c1");
+    assert!(removes(&cluster));
+}

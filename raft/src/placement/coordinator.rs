@@ -114,8 +114,14 @@ impl Coordinator {
             _ => (None, false),
         };
         let interval = if is_busy || command.is_some() { BUSY_INTERVAL } else { IDLE_INTERVAL };
+        let planned = now.known.clone();
         self.last = Some((now, Instant::now() + interval));
         let Some(command) = command else { return Ok(false) };
+        // Not all steps name a version, and a former leader's would be forwarded to the new one.
+        let current = Known::read(&self.groups, Some(&planned), &self.surroundings.lost(), Freshness::Now).await?;
+        if current != planned || !self.groups.is_leader(group) {
+            return Ok(false);
+        }
         directory::commit(&self.groups, command.clone()).await?;
         tracing::info!(step = ?command, "layout of shards changed");
         Ok(true)

@@ -55,7 +55,7 @@ impl Layout {
                 self.replica_mut(*group, *replica)?.is_voter = *is_voter;
                 Ok(())
             }
-            C::Advance { group, replica, state } => self.advance(*group, *replica, *state),
+            C::Advance { group, replica, state } => self.advance(*group, *replica, *state, nodes),
             C::Forget { group, replica } => self.forget(*group, *replica),
             C::SetShardState { group, state } => self.set_state(*group, *state),
             C::Register { group, placement, node, replica } => {
@@ -140,15 +140,24 @@ impl Layout {
         Ok(())
     }
 
-    fn advance(&mut self, group: GroupId, id: ReplicaId, state: ReplicaState) -> Outcome {
+    fn advance(&mut self, group: GroupId, id: ReplicaId, state: ReplicaState, nodes: &[Node]) -> Outcome {
         let shard = self.shard(group).ok_or_else(|| no_shard(group))?;
         let has_other = shard.listed().iter().any(|other| other.id != id && other.state == ReplicaState::Member);
-        let is_needed = shard.state != ShardState::Creating && !has_other;
+        let is_in_use = shard.state != ShardState::Creating;
         let replica = self.replica_mut(group, id)?;
         if replica.state != state && (state == ReplicaState::Joining || (state as u8) < replica.state as u8) {
             return Err(invalid(format!("replica {id} of shard {group} is {:?}, not {state:?}", replica.state)));
         }
-        if is_needed && replica.state == ReplicaState::Member && state == ReplicaState::Leaving {
+        // Its store would delete it while it may still count for the majority.
+        let is_present = store(nodes, &replica.node).is_ok_and(|(_, store)| store == replica.store);
+        if is_in_use
+            && is_present
+            && state == ReplicaState::Removed
+            && (replica.state as u8) < ReplicaState::Leaving as u8
+        {
+            return Err(invalid(format!("replica {id} of shard {group} must leave before it is removed")));
+        }
+        if is_in_use && !has_other && replica.state == ReplicaState::Member && state == ReplicaState::Leaving {
             return Err(invalid(format!("replica {id} is the last member of shard {group}")));
         }
         replica.state = state;

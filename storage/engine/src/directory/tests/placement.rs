@@ -253,3 +253,11 @@ fn longest_rule_places_a_synchronised_account() {
     directory.done(SourceCommand::Delete(label("corp")).into());
     assert_eq!(directory.about_layout(PlacementQuery::SourceRules), PlacementAnswer::SourceRules(Vec::new()));
 }
+
+#[test]
+fn late_step_cannot_remove_a_member_of_an_open_shard() {
+    let mut directory = with_europe();
+    let (group, replica) = (GroupId::new(5), directory.open_shard());
+    directory.refuses(P::Advance { group, replica, state: ReplicaState::Removed }, "must leave");
+    directory.refuses(P::Advance { group, replica, state: ReplicaState::Leaving }, "last member");
+}

@@ -21,6 +21,7 @@ pub(super) fn step(survey: &Survey<'_>, shard: &ShardView<'_>) -> Option<Placeme
         return found_again(survey, shard);
     }
     cancel(shard)
+        .or_else(|| give_up_missing(shard))
         .or_else(|| add(survey, shard))
         .or_else(|| shard.placement.all_sites().find_map(|site| reduce(survey, shard, site)))
         .or_else(|| change_vote(survey, shard))
@@ -73,6 +74,14 @@ fn cancel(shard: &ShardView<'_>) -> Option<PlacementCommand> {
     let mut joining = shard.replicas.iter().filter(|replica| replica.listed.state == ReplicaState::Joining);
     let replica = joining.find(|replica| replica.needs_replacement() || !is_at_its_sites(shard, replica))?;
     Some(shard.advance(replica, ReplicaState::Leaving))
+}
+
+/// A member that its store does not have is never created again under the same id, so it makes way for a new replica.
+fn give_up_missing(shard: &ShardView<'_>) -> Option<PlacementCommand> {
+    let responds = |store: &StoreView| store.inventory.is_some() && !store.is_gone;
+    let mut members = shard.replicas.iter().filter(|replica| replica.listed.state == ReplicaState::Member);
+    let missing = members.find(|replica| replica.report.is_none() && replica.store.is_some_and(responds))?;
+    shard.replicas.iter().any(Replica::is_ready).then(|| shard.advance(missing, ReplicaState::Leaving))
 }
 
 fn add(survey: &Survey<'_>, shard: &ShardView<'_>) -> Option<PlacementCommand> {

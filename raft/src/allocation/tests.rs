@@ -312,3 +312,15 @@ fn shard_with_mail_is_not_founded_again_after_a_recovery() {
     empty(&mut cluster, "c1");
     assert!(removes(&cluster));
 }
+
+#[test]
+fn member_that_its_store_lacks_is_replaced() {
+    let mut cluster = three(&[GIB; 4]);
+    cluster.store("c1").inventory.as_mut().unwrap().replicas.truncate(3);
+    let (group, replica) = (GroupId::new(4), ReplicaId::new(3));
+    let step = PlacementCommand::Advance { group, replica, state: ReplicaState::Leaving };
+    assert_eq!(plan(&cluster.input()), Some(step.clone()));
+    cluster.commit(&step);
+    cluster.settle();
+    assert_eq!((cluster.count("c1"), cluster.copied(), cluster.kinds()), (4, GIB, Vec::new()));
+}

@@ -8,7 +8,8 @@
 //! where possible; two stores both vote, so that acknowledged data is on both, without failover. Current voters stay
 //! unless they were silent for longer than the limit; beyond that, names decide, so that the same view always leads to
 //! the same plan. A store with a full disk gets no new replica and no new vote: a failed one may come back. The leader
-//! belongs in the group's home site. A store behind a narrow link gets no new vote while three others can vote.
+//! belongs in the group's home site. A store behind a narrow link gets no new vote while three others can vote,
+//! and hands its leadership over. No learner is promoted before the rate of its link is known.
 //!
 //! A leader whose clock is wrong stamps no entries, so it transfers its leadership before any other step. It gets it
 //! back when its clock has been right for as long as a voter must have been reachable.
@@ -28,6 +29,7 @@
 mod coordinator;
 mod directory;
 mod heard;
+mod links;
 mod listed;
 mod placer;
 
@@ -160,8 +162,10 @@ struct Limits {
 impl Limits {
     /// `narrow` are the stores that the leader reaches over narrow links.
     fn new(view: &View, mut narrow: BTreeSet<String>) -> Self {
-        // Then it is the leader that is behind such a link.
-        if view.members.iter().all(|member| member.replica == view.leader || narrow.contains(&member.node)) {
+        if let Some(own_site) = links::narrow_own_site(view, &narrow) {
+            narrow = own_site;
+        } else if view.members.iter().all(|member| member.replica == view.leader || narrow.contains(&member.node)) {
+            // It is not known which end of the link is to blame.
             narrow.clear();
         }
         Self { narrow, sites: Vec::new(), voters_max: VOTERS_MAX }
@@ -311,8 +315,9 @@ impl<'v> Plan<'v> {
         let first = |member: &&Member| member.node.clone();
         let best = || able().min_by_key(|member| (is_narrow(member), !at_home(member), first(member)));
         let to = match role {
-            // A leader in the home site stays.
             Role::Wanted if self.leader.wrong_clock => best(),
+            Role::Wanted if is_narrow(&self.leader) => best().filter(|member| !is_narrow(member)),
+            // A leader in the home site stays.
             Role::Wanted if at_home(&self.leader) => None,
             Role::Wanted => steady().min_by_key(first),
             Role::Active | Role::Leaving | Role::Stale => steady().min_by_key(first).or_else(best),

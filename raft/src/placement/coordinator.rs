@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     Surroundings,
     directory::{self, Known},
+    links::is_measured,
 };
 use crate::{
     Groups, LinkStatus,
@@ -148,11 +149,16 @@ impl Coordinator {
         let names: Vec<String> = present.map(|store| store.facts.name.to_string()).collect();
         let reports = self.surroundings.reports(names.clone()).await;
         self.reported.extend(reports.keys().cloned());
+        // This store measures its link to each learner of the directory group at once. Until then it may be narrow.
+        let links = self.groups.links();
+        let is_unmeasured =
+            |name: &str| reports.get(name).is_some_and(|report| !votes(report)) && !is_measured(&links, name);
         let view = |node: &Node| {
             let name = node.facts.name.as_str();
             let inventory = reports.get(name).map(|report| report.inventory.clone());
             let is_gone = inventory.is_none() && now.gone.contains(name);
-            StoreView { node: node.clone(), inventory, is_gone, is_narrow: is_narrow(node, stores, &reports) }
+            let is_slow = is_unmeasured(name) || is_narrow(node, stores, &reports);
+            StoreView { node: node.clone(), inventory, is_gone, is_narrow: is_slow }
         };
         let views: Vec<StoreView> = stores.iter().map(view).collect();
         let awaited = || names.iter().filter(|name| !now.gone.contains(*name));
@@ -162,7 +168,7 @@ impl Coordinator {
         let Situation { is_rebalancing, shard_bytes_max, .. } = *now;
         let step = allocation::plan(&Input { layout, stores: &views, is_rebalancing, shard_bytes_max });
         let step = step.filter(|step| knows_all_shards || !matches!(step, PlacementCommand::AddShard { .. }));
-        (step, is_changing(layout) || awaited().any(|name| !reports.contains_key(name)))
+        (step, is_changing(layout) || awaited().any(|name| !reports.contains_key(name) || is_unmeasured(name)))
     }
 }
 
@@ -192,9 +198,12 @@ fn is_narrow(store: &Node, stores: &[Node], reports: &BTreeMap<String, StoreRepo
     let others = others.map(|other| other.facts.name.as_str());
     let links: Vec<Option<bool>> = others.map(|other| measured(other, own).max(measured(own, other))).collect();
     let narrow = links.iter().filter(|link| **link == Some(true)).count();
-    let mut replicas = reports.get(own).into_iter().flat_map(|report| &report.inventory.replicas);
-    let votes = replicas.any(|replica| replica.group == GroupId::DIRECTORY && replica.is_voter);
-    narrow > 0 && !links.contains(&Some(false)) && (!votes || narrow * 2 > links.len())
+    narrow > 0 && !links.contains(&Some(false)) && (!reports.get(own).is_some_and(votes) || narrow * 2 > links.len())
+}
+
+/// Whether a store votes in the directory group.
+fn votes(report: &StoreReport) -> bool {
+    report.inventory.replicas.iter().any(|replica| replica.group == GroupId::DIRECTORY && replica.is_voter)
 }
 
 #[cfg(test)]

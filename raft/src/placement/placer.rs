@@ -18,15 +18,18 @@ use securanet_model::{
 use super::{
     Limits, ReachableSince, Step, Store, StoreReport, StoreState, View,
     directory::{self, Known},
+    links,
     listed::{self, Action},
     plan_within,
 };
-use crate::{GroupStatus, Groups};
+use crate::{GroupStatus, Groups, LinkStatus};
 
 /// Interval between checks of all groups. Shorter than the time after which a member counts as silent.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a step of a shard with listed replicas: its next step is often possible at once.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
+/// A leader hands a group over a narrow link at most this often: if all links are narrow, each leader would.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What the placement of replicas needs to know from outside the groups.
 pub trait Surroundings: Send + Sync {
@@ -53,13 +56,25 @@ pub struct Placer {
     heard: BTreeMap<GroupId, ReachableSince>,
     /// Why the last step of a group failed, so that the same reason is logged once.
     refused: BTreeMap<GroupId, String>,
+    /// The links to other stores at the start of this check.
+    links: Vec<LinkStatus>,
+    /// When the leadership of a group was last transferred over a narrow link.
+    handed_over: BTreeMap<GroupId, Instant>,
 }
 
 impl Placer {
     /// For the groups of one store.
     #[must_use]
     pub fn new(groups: Groups, surroundings: Arc<dyn Surroundings>) -> Self {
-        Self { groups, surroundings, known: None, heard: BTreeMap::new(), refused: BTreeMap::new() }
+        Self {
+            groups,
+            surroundings,
+            known: None,
+            heard: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            links: Vec::new(),
+            handed_over: BTreeMap::new(),
+        }
     }
 
     /// Checks the groups for as long as it is polled.
@@ -77,6 +92,8 @@ impl Placer {
     async fn check(&mut self) -> bool {
         let Ok(known) = self.read(Freshness::Any).await else { return false };
         let statuses = self.groups.status();
+        self.links = self.groups.links();
+        self.handed_over.retain(|_, since| since.elapsed() < HAND_OVER_INTERVAL);
         self.heard.retain(|group, _| statuses.iter().any(|status| status.group == *group));
         let mut has_progress = false;
         for status in statuses {
@@ -120,11 +137,22 @@ impl Placer {
         let sites = stores.iter().filter(|store| store.state == StoreState::Active).map(|store| store.site.as_str());
         let stored = known.layout.home_of(status.group).map(ToString::to_string);
         let home = stored.or_else(|| home_site(status.group, sites).map(str::to_owned));
-        Some(View { leader: ReplicaId::new(status.replica), members, stores, home, gone_after: known.gone_after })
+        let mut view =
+            View { leader: ReplicaId::new(status.replica), members, stores, home, gone_after: known.gone_after };
+        links::wait_for_rates(&mut view, &self.links);
+        Some(view)
+    }
+
+    fn narrow(&self) -> BTreeSet<String> {
+        self.links.iter().filter(|link| link.is_narrow()).map(|link| link.node.clone()).collect()
     }
 
     fn plan(&self, known: &Known, group: GroupId, view: &View) -> Option<Action> {
-        let mut limits = Limits::new(view, self.narrow_stores());
+        let mut narrow = self.narrow();
+        if self.handed_over.contains_key(&group) && links::narrow_own_site(view, &narrow).is_some() {
+            narrow.clear();
+        }
+        let mut limits = Limits::new(view, narrow);
         if group == GroupId::DIRECTORY {
             let default = known.layout.placements.get(&PlacementName::default())?;
             if !default.sites.is_empty() {
@@ -161,13 +189,9 @@ impl Placer {
             }
             // A replica of a removed store is planned for removal again, and is then no longer leaving.
             (replicas[at].state, replicas[at].is_voter) = (ReplicaState::Member, member.voter);
-            action = listed::plan(view, &replicas, &self.narrow_stores())?;
+            action = listed::plan(view, &replicas, &self.narrow())?;
         }
         Some(action)
-    }
-
-    fn narrow_stores(&self) -> BTreeSet<String> {
-        self.groups.links().into_iter().filter(|link| link.is_narrow()).map(|link| link.node).collect()
     }
 
     /// Plans again with current information, and executes the result. `due` is the result of the first plan.
@@ -196,6 +220,11 @@ impl Placer {
         match &action {
             Action::Change(step) => self.change(group, step).await?,
             Action::Advance(replica, state) => self.advance(&known, group, *replica, *state).await?,
+        }
+        if matches!(action, Action::Change(Step::TransferLeader(_)))
+            && links::narrow_own_site(&view, &self.narrow()).is_some()
+        {
+            self.handed_over.insert(group, Instant::now());
         }
         Ok(Some(action))
     }

@@ -449,3 +449,28 @@ fn spare_replica_is_promoted_before_a_new_one_is_added() {
     view.silence(4, 20);
     assert_eq!(view.settle(), ["remove 4", "promote 2", "add D"]);
 }
+
+#[test]
+fn learner_is_not_promoted_before_its_link_is_measured() {
+    for (bytes_per_second, step) in [(None, None), (Some(1 << 20), Some(Step::Promote(ReplicaId::new(2))))] {
+        let mut view = view("A:x B:y");
+        view.member_mut(2).voter = false;
+        links::wait_for_rates(
+            &mut view,
+            &[crate::LinkStatus { node: "B".to_owned(), round_trip: None, bytes_per_second }],
+        );
+        assert_eq!(plan(&view), step);
+    }
+}
+
+#[test]
+fn leader_behind_a_narrow_link_hands_over_even_at_home() {
+    let planned = |all: &str, narrow: &str| {
+        let view = View { home: Some("x".to_owned()), ..view(all) };
+        plan_within(&view, &Limits::new(&view, narrow.split(' ').map(str::to_owned).collect()))
+    };
+    assert_eq!(planned("A:x B:y C:z", "B C"), Some(Step::TransferLeader(ReplicaId::new(2))));
+    assert_eq!(planned("A:x B:x C:y D:y E:z", "C D E"), Some(Step::TransferLeader(ReplicaId::new(3))));
+    assert_eq!(planned("A:x B:y C:z", "C"), None);
+    assert_eq!(planned("A:x B:y", "B"), None);
+}

@@ -168,14 +168,19 @@ impl Coordinator {
         let Situation { is_rebalancing, shard_bytes_max, .. } = *now;
         let step = allocation::plan(&Input { layout, stores: &views, is_rebalancing, shard_bytes_max });
         let step = step.filter(|step| knows_all_shards || !matches!(step, PlacementCommand::AddShard { .. }));
-        (step, is_changing(layout) || awaited().any(|name| !reports.contains_key(name) || is_unmeasured(name)))
+        (
+            step,
+            is_changing(layout, &now.gone) || awaited().any(|name| !reports.contains_key(name) || is_unmeasured(name)),
+        )
     }
 }
 
-fn is_changing(layout: &Layout) -> bool {
+/// The row of a replica on a store that is gone may stay for weeks.
+fn is_changing(layout: &Layout, gone: &BTreeSet<String>) -> bool {
     layout.shards.iter().any(|shard| {
-        let mut replicas = shard.replicas.iter().flatten();
-        shard.state == ShardState::Creating || replicas.any(|replica| replica.state != ReplicaState::Member)
+        let mut replicas = shard.listed().iter().filter(|replica| !gone.contains(replica.node.as_str()));
+        (shard.state == ShardState::Creating && !shard.is_vacant())
+            || replicas.any(|replica| replica.state != ReplicaState::Member)
     })
 }
 
@@ -211,7 +216,7 @@ mod tests {
     use securanet_model::{
         ReplicaId, UnixMillis,
         nodes::NodeFacts,
-        placement::{PlacementName, ReplicaReport},
+        placement::{PlacementName, ReplicaReport, ShardReplica},
     };
 
     use super::*;
@@ -240,6 +245,16 @@ mod tests {
         let reports = BTreeMap::from([("a".to_owned(), StoreReport { inventory, links: Vec::new() })]);
         assert!(has_unknown_shard(&Layout::initial(2), &reports));
         assert!(!has_unknown_shard(&Layout::initial(3), &reports));
+    }
+
+    #[test]
+    fn row_of_a_gone_store_causes_no_frequent_reports() {
+        let (mut layout, id) = (Layout::initial(1), ReplicaId::new(1));
+        let removed =
+            ShardReplica { id, node: node("a").facts.name, store: id, is_voter: true, state: ReplicaState::Removed };
+        layout.shards[0].replicas = Some(vec![removed]);
+        assert!(is_changing(&layout, &BTreeSet::new()));
+        assert!(!is_changing(&layout, &BTreeSet::from(["a".to_owned()])));
     }
 
     #[test]

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use securanet_model::{
-    Command, GroupId,
+    Command, GroupId, Reply,
     account::{AccountCommand, AccountRef},
     moves::{
-        DirectoryStep, FROZEN_MILLIS_MAX, MoveCommand, MoveRefusal, MoveReply, MoveState, Outgoing, Phase, Position,
-        Progress, SourceStep, TargetStep, Ticket, Transfer, Waiting,
+        DirectoryStep, FROZEN_MILLIS_MAX, Location, MoveCommand, MoveRefusal, MoveReply, MoveState, Outgoing, Phase,
+        Position, Progress, SourceStep, TargetStep, Ticket, Transfer, Waiting,
     },
     placement::ShardState,
     queries,
@@ -196,7 +196,7 @@ impl Driver {
             return Err(refused(self.ticket.source, &reply));
         };
         observe::step(self.ticket, "release").await;
-        let index = self.activate(&outgoing, false).await?;
+        let index = self.activate(&outgoing, false, None).await?;
         self.announce(transfer, index).await
     }
 
@@ -208,9 +208,10 @@ impl Driver {
             Ok((Some(mut copier), _)) => {
                 while !copier.next(Pace::Bulk).await?.is_last {}
                 // Clients reach the target only through the directory, so they have seen nothing before Update.
-                let is_repeated =
-                    outgoing.phase != Phase::Released || self.directory_has(transfer).await? == Some(true);
-                self.activate(outgoing, is_repeated).await?
+                let location = self.location().await?;
+                let is_named = location.is_some_and(|location| location.epoch >= transfer.epoch);
+                let later = location.filter(|location| location.epoch > transfer.epoch);
+                self.activate(outgoing, outgoing.phase != Phase::Released || is_named, later).await?
             }
             Err(Waiting::Aborted) => {
                 self.commit(MoveCommand::Supersede(self.ticket, transfer.epoch), "supersede").await?;
@@ -223,16 +224,33 @@ impl Driver {
 
     /// Whether the directory has the transfer's epoch or a later one; none if it lacks the account.
     async fn directory_has(&self, transfer: Transfer) -> Step<Option<bool>> {
-        let mut locations = self.client.ask(GroupId::DIRECTORY, queries::locations(vec![self.ticket.account])).await?;
-        Ok(locations.pop().flatten().map(|location| location.epoch >= transfer.epoch))
+        Ok(self.location().await?.map(|location| location.epoch >= transfer.epoch))
     }
 
-    async fn activate(&self, outgoing: &Outgoing, is_repeated: bool) -> Step<u64> {
+    async fn location(&self) -> Step<Option<Location>> {
+        Ok(self.client.ask(GroupId::DIRECTORY, queries::locations(vec![self.ticket.account])).await?.pop().flatten())
+    }
+
+    /// `later`: where the account has gone since, in steps that the target has lost too.
+    async fn activate(&self, outgoing: &Outgoing, is_repeated: bool, later: Option<Location>) -> Step<u64> {
+        let Ticket { account, target, .. } = self.ticket;
         let head = outgoing.head.clone().ok_or_else(|| unexpected(self.ticket.source, outgoing))?;
         let activate = TargetStep::Activate { head, notes: outgoing.notes, is_repeated };
-        let (reply, index) = self.client.target(outgoing.transfer, activate).await?;
-        if reply != MoveReply::Arrived {
-            return Err(refused(self.ticket.target, &reply));
+        let mut commands = vec![Command::Move(MoveCommand::Target(outgoing.transfer, activate))];
+        if let Some(later) = later {
+            if later.group == target {
+                // It had left and returned: the shard from which it returned sends its later rows.
+                return Err(Waiting::Unavailable(target));
+            }
+            // In the same entry, so that the target never stores mail in the outdated account.
+            let onward = Ticket { id: 0, account, source: target, target: later.group };
+            commands.push(Command::Move(MoveCommand::Supersede(onward, later.epoch)));
+        }
+        let (replies, index) = self.client.execute(target, commands).await?;
+        match replies.first() {
+            Some(Reply::Move(MoveReply::Arrived)) => {}
+            Some(Reply::Move(reply)) => return Err(refused(target, reply)),
+            other => return Err(unexpected(target, &other)),
         }
         observe::step(self.ticket, "activate").await;
         Ok(index)

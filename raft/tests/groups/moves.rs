@@ -1,5 +1,8 @@
 //! The mover of a single node.
 
+#[path = "moves/recovery.rs"]
+mod recovery;
+
 use securanet_model::{
     AccountId, Address, DomainName, TenantId,
     account::AccountRef,
@@ -45,10 +48,10 @@ async fn until<T>(groups: &Groups, group: u32, query: TypedQuery<Query, T>, chec
 }
 
 /// Creates account 1; returns its shard.
-async fn create_account(groups: &Groups) -> u32 {
+async fn create_account(groups: &Groups, shards: u32) -> u32 {
     let address = Address::parse("ann@a.example").unwrap();
     let commands = [
-        DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards: 2 },
+        DirectoryCommand::Initialise { cluster: [1; 16], content_key: [2; 32], login_key: [3; 32], shards },
         DirectoryCommand::CreateDomain { tenant: TenantId::new(1), name: DomainName::parse("a.example").unwrap() },
         DirectoryCommand::CreateAccount {
             address,
@@ -76,7 +79,7 @@ async fn account_moves_there_and_back_while_mail_arrives_at_its_first_shard() {
     let groups = Groups::open(settings(2), &stores).await.unwrap();
     groups.ready().await;
     groups.raise_levels(Level::MOVES).await.unwrap();
-    let first = create_account(&groups).await;
+    let first = create_account(&groups, 2).await;
     let second = 3 - first;
     run(&groups, execute(first, 2, vec![provision(1), deliver(1, 1, &[blob(1)])])).await.unwrap();
 

@@ -1,0 +1,66 @@
+//! The mover completes what a recovery has lost. Each test commits the steps that the other groups still have.
+
+use securanet_model::{DomainId, moves::Ticket};
+
+use super::*;
+
+const ANN: AccountId = AccountId::new(1);
+
+/// Three shards. Ann has one message in the first one that is returned.
+async fn with_ann() -> (Groups, [u32; 3]) {
+    let groups = open(settings(3), &Disks::new()).await;
+    groups.raise_levels(Level::MOVES).await.unwrap();
+    let first = create_account(&groups, 3).await;
+    run(&groups, execute(first, 2, vec![provision(1), deliver(1, 1, &[])])).await.unwrap();
+    (groups, [first, first % 3 + 1, (first + 1) % 3 + 1])
+}
+
+fn ticket(id: u64, source: u32, target: u32) -> Ticket {
+    Ticket { id, account: ANN, source: GroupId::new(source), target: GroupId::new(target) }
+}
+
+/// Commits steps in one entry; returns the last reply.
+async fn commit(groups: &Groups, group: u32, number: u64, steps: Vec<MoveCommand>) -> Reply {
+    let mut replies =
+        run(groups, execute(group, number, steps.into_iter().map(Command::Move).collect())).await.unwrap();
+    assert!(!replies.iter().any(Reply::is_refusal), "{replies:?}");
+    replies.pop().unwrap()
+}
+
+/// Gives the shard an empty account, as if a move had brought it.
+async fn arrive(groups: &Groups, shard: u32, number: u64, epoch: u32) {
+    let step =
+        AccountCommand::Provision { tenant: TenantId::new(1), domain: DomainId::new(1), quota: Quota::default() };
+    let command = Command::Account(AccountRef { id: ANN, epoch: Epoch::new(epoch) }, step);
+    assert!(!run(groups, execute(shard, number, vec![command])).await.unwrap()[0].is_refusal());
+}
+
+async fn update(groups: &Groups, number: u64, ticket: Ticket, epoch: u32) {
+    commit(groups, 0, number, vec![MoveCommand::Directory(DirectoryStep::Update(ticket, Epoch::new(epoch)))]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn source_that_lost_a_whole_move_forwards_its_mail() {
+    let (groups, [source, target, _]) = with_ann().await;
+    arrive(&groups, target, 3, 1).await;
+    update(&groups, 4, ticket(1, source, target), 1).await;
+    commit(&groups, source, 5, vec![MoveCommand::Doubt]).await;
+    let replies = run(&groups, execute(source, 6, vec![deliver(1, 2, &[])])).await.unwrap();
+    assert_eq!(replies, [Reply::Deliver(DeliverReply::Outcomes(vec![Delivered::Redirected]))]);
+    until(&groups, target, queries::totals(), |totals| totals.messages == 1).await;
+    until(&groups, source, queries::residents(None), |residents| residents.is_empty()).await;
+    groups.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn target_that_lost_arrival_and_departure_does_not_serve_the_account() {
+    let (groups, [first, second, third]) = with_ann().await;
+    arrive(&groups, third, 3, 2).await;
+    update(&groups, 4, ticket(2, second, third), 2).await;
+    commit(&groups, second, 7, vec![MoveCommand::Expect(ANN)]).await;
+    commit(&groups, first, 5, vec![MoveCommand::Supersede(ticket(1, first, second), Epoch::new(1))]).await;
+    run(&groups, execute(first, 6, vec![deliver(1, 2, &[])])).await.unwrap();
+    until(&groups, third, queries::totals(), |totals| totals.messages == 1).await;
+    until(&groups, second, queries::residents(None), |residents| residents.is_empty()).await;
+    groups.shutdown().await.unwrap();
+}

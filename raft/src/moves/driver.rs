@@ -63,7 +63,7 @@ impl Driver {
                 Phase::Copying => self.copy(&outgoing).await?,
                 // An earlier leader froze it, and its time may be used up.
                 Phase::Frozen => self.step(transfer, SourceStep::Thaw, "thaw").await?,
-                Phase::Aborted | Phase::InDoubt => self.discard(transfer).await?,
+                Phase::Aborted | Phase::InDoubt => self.discard(transfer, outgoing.phase).await?,
                 Phase::Released => self.hand_over(&outgoing).await?,
                 Phase::Retained(index) => self.expire(&outgoing, index).await?,
                 Phase::Deleting(_) => self.delete(transfer).await?,
@@ -110,8 +110,11 @@ impl Driver {
             }
         }
         self.check_target(0).await?;
-        // An unreachable target must not occupy one of the shard's two places.
-        self.client.ask(target, queries::is_in_doubt()).await?;
+        // Asked first: an unreachable target must not occupy one of the shard's two places.
+        let there = self.client.ask(target, queries::residences(vec![account])).await?.pop().unwrap_or_default();
+        if there.latest > residence.live {
+            return Err(Waiting::TargetOccupied);
+        }
         self.commit(MoveCommand::Begin(self.ticket), "begin").await
     }
 
@@ -275,13 +278,19 @@ impl Driver {
         Ok(None)
     }
 
-    async fn discard(&self, transfer: Transfer) -> Step<Option<Outgoing>> {
+    async fn discard(&self, transfer: Transfer, phase: Phase) -> Step<Option<Outgoing>> {
         loop {
             match self.client.target(transfer, TargetStep::Discard).await?.0 {
                 MoveReply::More => {}
                 MoveReply::Done => return self.step(transfer, SourceStep::Forget, "discard").await,
                 // A recovery of the source has lost Release.
                 MoveReply::Arrived => {
+                    // If the directory has lost the move too, the source has served the account since.
+                    if phase == Phase::Aborted && self.directory_has(transfer).await? != Some(true) {
+                        let Ticket { account, target, .. } = self.ticket;
+                        tracing::error!(%account, %target, "shard has an outdated copy of an account; choose another");
+                        return self.step(transfer, SourceStep::Forget, "discard").await;
+                    }
                     return match self.commit(MoveCommand::Supersede(self.ticket, transfer.epoch), "supersede").await {
                         // The source no longer serves the account either.
                         Err(Waiting::Aborted) => self.step(transfer, SourceStep::Forget, "discard").await,

@@ -64,3 +64,15 @@ async fn target_that_lost_arrival_and_departure_does_not_serve_the_account() {
     until(&groups, second, queries::residents(None), |residents| residents.is_empty()).await;
     groups.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_from_a_move_that_source_and_directory_lost_never_replaces_the_account() {
+    let (groups, [source, target, _]) = with_ann().await;
+    arrive(&groups, target, 3, 1).await;
+    request(&groups, 4, target).await;
+    until(&groups, 0, queries::moves(0), |moves| moves[0].progress.waiting == Some(Waiting::TargetOccupied)).await;
+    commit(&groups, source, 5, vec![MoveCommand::Begin(ticket(1, source, target))]).await;
+    until(&groups, source, queries::unfinished_moves(None), |moves| moves.is_empty()).await;
+    assert_eq!(inbox_numbers(&groups, source, 1).await, [1]);
+    groups.shutdown().await.unwrap();
+}

@@ -101,10 +101,12 @@ impl Driver {
         let has_left = residence.live.is_none();
         match row.state {
             MoveState::Moved(_) => return Ok(None),
-            // An earlier leader has released it: the move continues from the source's row.
-            _ if has_left && self.is_unfinished().await? => return Ok(None),
             MoveState::Requested if !has_left => {}
             MoveState::Requested | MoveState::Cancelled => {
+                // An earlier leader has released it, or the directory has lost Update.
+                if has_left && let Some(outgoing) = self.outgoing().await? {
+                    return Ok(Some(outgoing));
+                }
                 tracing::info!(id = self.ticket.id, %account, "account move dropped: cancelled, or account is gone");
                 return self.client.directory(DirectoryStep::Finish(self.ticket)).await.map(|_| None);
             }
@@ -118,10 +120,16 @@ impl Driver {
         self.commit(MoveCommand::Begin(self.ticket), "begin").await
     }
 
-    async fn is_unfinished(&self) -> Step<bool> {
+    /// The move as the source has it.
+    async fn outgoing(&self) -> Step<Option<Outgoing>> {
         let before = self.ticket.account.get().checked_sub(1).map(securanet_model::AccountId::new);
-        let unfinished = self.client.ask(self.ticket.source, queries::unfinished_moves(before)).await?;
-        Ok(unfinished.first().is_some_and(|outgoing| outgoing.transfer.ticket == self.ticket))
+        for query in [queries::unfinished_moves(before), queries::retained_moves(before)] {
+            let first = self.client.ask(self.ticket.source, query).await?.into_iter().next();
+            if let Some(outgoing) = first.filter(|outgoing| outgoing.transfer.ticket == self.ticket) {
+                return Ok(Some(outgoing));
+            }
+        }
+        Ok(None)
     }
 
     async fn check_target(&self, bytes: u64) -> Step<()> {

@@ -1,6 +1,9 @@
 //! The mover completes what a recovery has lost. Each test commits the steps that the other groups still have.
 
-use securanet_model::{DomainId, moves::Ticket};
+use securanet_model::{
+    DomainId,
+    moves::{Cursor, MoveState, Position, SourceStep, Ticket},
+};
 
 use super::*;
 
@@ -74,5 +77,20 @@ async fn copy_from_a_move_that_source_and_directory_lost_never_replaces_the_acco
     commit(&groups, source, 5, vec![MoveCommand::Begin(ticket(1, source, target))]).await;
     until(&groups, source, queries::unfinished_moves(None), |moves| moves.is_empty()).await;
     assert_eq!(inbox_numbers(&groups, source, 1).await, [1]);
+    groups.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_that_lost_update_keeps_the_move() {
+    let (groups, [source, target, _]) = with_ann().await;
+    groups.set_move_conditions(Arc::new(Conditions { has_room: false }));
+    request(&groups, 3, target).await;
+    let begun = commit(&groups, source, 4, vec![MoveCommand::Begin(ticket(1, source, target))]).await;
+    let Reply::Move(MoveReply::Outgoing(outgoing)) = begun else { panic!("{begun:?}") };
+    let position = Position { cursor: Cursor::Notes(0), emails: outgoing.size, ..Position::default() };
+    let steps = [SourceStep::Freeze, SourceStep::Release(position), SourceStep::Confirm(1)];
+    commit(&groups, source, 5, steps.map(|step| MoveCommand::Source(outgoing.transfer, step)).to_vec()).await;
+    until(&groups, 0, queries::moves(0), |moves| moves[0].state == MoveState::Moved(Epoch::new(1))).await;
+    until(&groups, target, queries::totals(), |totals| totals.messages == 1).await;
     groups.shutdown().await.unwrap();
 }

@@ -7,11 +7,12 @@
 //! of the first attempt if that one was lost.
 //!
 //! The worker is woken when an item is applied, and by a slow timer in case a wake-up was lost with a leader.
-//! Deliveries in progress are limited per target, so that a target without quorum does not delay the others. Nothing is
-//! stored in memory that the queue does not have.
+//! Deliveries in progress are limited per target, so that a target without quorum does not delay the others. Those
+//! that wait for a moving account do not count. Nothing is stored in memory that the queue does not have.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use securanet_model::{
     Answer, Command, Execute, Freshness, GroupId, Query, Reply, RequestId, StoreError,
     account::AccountRefusal,
@@ -20,6 +21,7 @@ use securanet_model::{
         QueueReply,
     },
     limits,
+    moves::MoveReply,
 };
 use tokio::{
     sync::{Notify, watch},
@@ -42,12 +44,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const DEADLINE_MILLIS: u64 = limits::REQUEST_DEADLINE_MILLIS_MAX - limits::COMMIT_TIMEOUT_MILLIS;
 /// Most rows that one read of the queue requests.
 const LOOK_ROWS_MAX: usize = 1000;
+/// Deliveries that wait for moving accounts without counting for their target. Each retry is a log entry.
+const WAITING_MAX: usize = 128;
+/// The longest pause of such a delivery: an account is frozen for seconds at most.
+const WAITING_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The worker of one queue group.
 pub(crate) struct FanOut {
     deliveries: Deliveries,
     per_target_max: usize,
-    wake: Arc<Notify>,
     draining: watch::Receiver<bool>,
     under_way: BTreeSet<DeliveryId>,
     tasks: JoinSet<DeliveryId>,
@@ -64,6 +69,9 @@ struct Deliveries {
     queue: GroupId,
     router: Arc<Router>,
     clock: Clock,
+    wake: Arc<Notify>,
+    /// The deliveries in progress that have met a moving account.
+    waiting: Arc<Mutex<BTreeSet<DeliveryId>>>,
 }
 
 impl FanOut {
@@ -75,9 +83,8 @@ impl FanOut {
         draining: watch::Receiver<bool>,
     ) -> Self {
         Self {
-            deliveries: Deliveries { queue, router, clock: settings.clock.clone() },
+            deliveries: Deliveries { queue, router, clock: settings.clock.clone(), wake, waiting: Arc::default() },
             per_target_max: settings.fan_out_per_target_max,
-            wake,
             draining,
             under_way: BTreeSet::new(),
             tasks: JoinSet::new(),
@@ -105,13 +112,13 @@ impl FanOut {
             let idle = self.tasks.is_empty();
             let ended = tokio::select! {
                 _ = self.draining.wait_for(|draining| *draining) => return Wait::Draining,
-                () = self.wake.notified() => return Wait::Look,
+                () = self.deliveries.wake.notified() => return Wait::Look,
                 () = sleep(look_again) => return Wait::Look,
                 Some(ended) = self.tasks.join_next(), if !idle => ended,
             };
             self.end(ended);
             // Not after each delivery: a read also returns those in progress.
-            if self.ended * 2 >= self.per_target_max || self.tasks.is_empty() {
+            if self.ended * 2 >= self.per_target_max || self.tasks.len() <= self.deliveries.waiting.lock().len() {
                 return Wait::Look;
             }
         }
@@ -131,6 +138,7 @@ impl FanOut {
                 self.under_way.clear();
             }
         }
+        self.deliveries.waiting.lock().retain(|delivery| self.under_way.contains(delivery));
     }
 
     /// Reads the queue and starts deliveries, up to the limit of each target; returns the longest time until the next
@@ -143,8 +151,9 @@ impl FanOut {
         if !router.leads(queue) {
             return LOOK_AGAIN;
         }
+        let waiting = self.deliveries.waiting.lock().clone();
         // The result alternates between targets, so this is enough for each of them.
-        let rows = (self.per_target_max * router.groups_count()).min(LOOK_ROWS_MAX);
+        let rows = ((self.per_target_max + waiting.len()) * router.groups_count()).min(LOOK_ROWS_MAX);
         let rows_max = u32::try_from(rows).unwrap_or(u32::MAX);
         let query = Query::Queue(QueueQuery::Pending { rows_max });
         let pending = match router.query(queue, query, Freshness::Now).await {
@@ -163,7 +172,8 @@ impl FanOut {
                 tracing::error!(group = %queue, "pending delivery has no key and is skipped; report this bug");
                 continue;
             };
-            let to_target = self.under_way.range((item.target, 0)..=(item.target, u64::MAX)).count();
+            let to_target = self.under_way.range((item.target, 0)..=(item.target, u64::MAX));
+            let to_target = to_target.filter(|delivery| !waiting.contains(*delivery)).count();
             if to_target < self.per_target_max && self.under_way.insert((item.target, key.sequence)) {
                 let deliveries = self.deliveries.clone();
                 self.tasks.spawn(async move { deliveries.deliver(item, key).await });
@@ -184,7 +194,8 @@ impl Deliveries {
     /// Delivers one item and settles it; returns when the queue has recorded the result.
     async fn deliver(self, item: PendingDelivery, key: DeliveryKey) -> DeliveryId {
         let target = item.target;
-        let reply = self.execute_until_answered(target, Command::Deliver(item.deliver.clone())).await;
+        let reply =
+            self.execute_until_answered(target, Command::Deliver(item.deliver.clone()), (target, key.sequence)).await;
         if matches!(reply, Reply::Deliver(DeliverReply::AlreadyApplied)) {
             metric::delivery_repeated(self.queue);
         }
@@ -202,7 +213,7 @@ impl Deliveries {
             }
         };
         let settle = QueueCommand::Settle { target, sequence: key.sequence, refused };
-        match self.execute_until_answered(self.queue, Command::Queue(settle)).await {
+        match self.execute_until_answered(self.queue, Command::Queue(settle), (target, key.sequence)).await {
             Reply::Queue(QueueReply::Settled) => {}
             other => {
                 tracing::error!(queue = %self.queue, ?other, "unexpected reply to a settled delivery; report this bug")
@@ -212,15 +223,19 @@ impl Deliveries {
     }
 
     /// Executes one command until there is a reply, however long that takes.
-    async fn execute_until_answered(&self, group: GroupId, command: Command) -> Reply {
+    async fn execute_until_answered(&self, group: GroupId, command: Command, delivery: DeliveryId) -> Reply {
         let mut pause = PAUSE_MIN;
         let mut request = self.request(group, command);
         loop {
             let time_limit = Duration::from_millis(limits::COMMIT_TIMEOUT_MILLIS);
-            let tried = timeout(time_limit, self.router.execute(request.clone())).await;
+            let tried = timeout(time_limit, self.router.execute_once(&request)).await;
             match tried {
                 Ok(Ok((mut replies, _))) => match replies.pop() {
                     Some(Reply::Unknown) | None => {}
+                    Some(Reply::Move(MoveReply::Wait)) => {
+                        self.make_room(delivery);
+                        pause = pause.min(WAITING_PAUSE_MAX);
+                    }
                     Some(reply) => return reply,
                 },
                 Ok(Err(error)) => self.trace(group, &error),
@@ -234,6 +249,14 @@ impl Deliveries {
             {
                 request = self.request(group, command);
             }
+        }
+    }
+
+    /// Lets another delivery to the same target begin while this one waits.
+    fn make_room(&self, delivery: DeliveryId) {
+        let mut waiting = self.waiting.lock();
+        if waiting.len() < WAITING_MAX && waiting.insert(delivery) {
+            self.wake.notify_one();
         }
     }
 

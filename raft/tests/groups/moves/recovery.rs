@@ -94,3 +94,18 @@ async fn directory_that_lost_update_keeps_the_move() {
     until(&groups, target, queries::totals(), |totals| totals.messages == 1).await;
     groups.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_mail_that_waits_for_an_account_does_not_delay_other_accounts() {
+    let (groups, [target, queue, _]) = with_ann().await;
+    commit(&groups, target, 3, vec![MoveCommand::Expect(AccountId::new(2))]).await;
+    let item = |id: u64| {
+        let targets = vec![FanOutTarget { group: GroupId::new(target), to: vec![deliver_to(id)] }];
+        Command::Queue(QueueCommand::FanOut(FanOut { message: message(2, &[]), sender: ReversePath::Null, targets }))
+    };
+    let mut items = vec![item(2); 40];
+    items.extend(vec![item(1); 10]);
+    run(&groups, execute(queue, 4, items)).await.unwrap();
+    until(&groups, target, queries::totals(), |totals| totals.messages == 11).await;
+    groups.shutdown().await.unwrap();
+}

@@ -27,7 +27,7 @@ impl Router {
             let (replies, index) = within(pauses.as_ref().map(|pauses| pauses.until), attempt).await?;
             match replies.first() {
                 Some(Reply::Move(MoveReply::Wait)) => {}
-                Some(Reply::Move(MoveReply::Moved)) => return Err(moved()),
+                Some(Reply::Move(MoveReply::Moved)) => return Err(StoreError::account_moved()),
                 _ => return Ok((replies, index)),
             }
             let left_millis = request.deadline.millis_since((self.clock)());
@@ -49,7 +49,7 @@ impl Router {
         loop {
             match self.query_once(id, query.clone(), freshness).await? {
                 (Answer::Move(MoveAnswer::Wait), _) => {}
-                (Answer::Move(MoveAnswer::Moved), _) => return Err(moved()),
+                (Answer::Move(MoveAnswer::Moved), _) => return Err(StoreError::account_moved()),
                 answered => return Ok(answered),
             }
             pauses.get_or_insert_with(|| Pauses::new(COMMIT_TIMEOUT_MILLIS)).wait().await?;
@@ -87,8 +87,4 @@ impl Pauses {
 
 fn still_moving() -> StoreError {
     StoreError::Unavailable("the account is being moved, or its shard was just recovered".to_owned())
-}
-
-fn moved() -> StoreError {
-    StoreError::Unavailable("the account has moved to another shard; try again".to_owned())
 }

@@ -13,7 +13,7 @@ pub use self::{
     command::{DirectoryStep, MoveCommand, MoveRefusal, MoveReply, SourceStep, TargetStep},
     query::{Leftover, Location, MoveAnswer, MoveQuery, Residence},
 };
-use crate::{AccountId, Epoch, GroupId, UnixMillis, content::BlobRef, deleted::Amount};
+use crate::{AccountId, Epoch, GroupId, StoreError, UnixMillis, content::BlobRef, deleted::Amount};
 
 /// Moves in the directory, including those whose source still retains the rows.
 pub const MOVES_MAX: u64 = 100_000;
@@ -27,6 +27,23 @@ pub const PAGE_BYTES_MAX: u32 = 1 << 20;
 pub const FROZEN_MILLIS_MAX: u64 = 10_000;
 /// The source retains the rows for this long: a recovery of the target may need them again.
 pub const RETENTION_MILLIS: u64 = 86_400_000;
+
+/// Frozen: nodes of different releases compare it.
+const MOVED: &str = "the account has moved to another shard; try again";
+
+impl StoreError {
+    /// The shard no longer has the account. A retry is useless until the account is looked up again.
+    #[must_use]
+    pub fn account_moved() -> Self {
+        Self::Unavailable(MOVED.to_owned())
+    }
+
+    /// Whether this is the error of [`Self::account_moved`].
+    #[must_use]
+    pub fn is_account_moved(&self) -> bool {
+        matches!(self, Self::Unavailable(why) if why == MOVED)
+    }
+}
 
 /// Identifies a move.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -52,6 +52,8 @@ async fn source_that_lost_a_whole_move_forwards_its_mail() {
     assert_eq!(replies, [Reply::Deliver(DeliverReply::Outcomes(vec![Delivered::Redirected]))]);
     until(&groups, target, queries::totals(), |totals| totals.messages == 1).await;
     until(&groups, source, queries::residents(None), |residents| residents.is_empty()).await;
+    let stale = run(&groups, execute(source, 7, vec![deliver(1, 3, &[]), provision(1)])).await;
+    assert!(stale.unwrap_err().is_account_moved());
     groups.shutdown().await.unwrap();
 }
 

@@ -12,6 +12,7 @@ mod gate;
 mod links;
 mod lost_log;
 mod membership;
+mod moves;
 mod nodes;
 mod packing;
 mod placement;

@@ -94,6 +94,7 @@ impl StoreClient {
     pub async fn commit(&self, request: &Execute) -> Result<Executed, StoreError> {
         loop {
             match self.store.execute(request.clone()).await {
+                Err(error) if error.is_account_moved() => return Err(error),
                 Err(error @ StoreError::Unavailable(_)) if is_in_time(request) && !error.is_without_majority() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }

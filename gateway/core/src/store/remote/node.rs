@@ -205,6 +205,7 @@ impl TryError {
     pub(crate) fn of_store(error: StoreError) -> Self {
         match error {
             StoreError::NotLeader { leader } => Self::NotLeader(leader),
+            error if error.is_account_moved() => Self::Final(error),
             StoreError::Unavailable(why) => Self::Retry(why),
             StoreError::Draining => Self::Retry("the store is shutting down".to_owned()),
             error @ StoreError::NoGroup(_) => Self::NoGroup(error),

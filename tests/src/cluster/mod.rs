@@ -7,6 +7,7 @@
 //! - [`load`]: clients that send, submit and use IMAP; [`sent_messages`] and [`mailbox`] record the responses, [`times`] when
 //!   they came. [`refusals`] tells temporary from permanent refusals.
 //! - [`outbound`]: outbound mail to a test server, and takeover by another gateway.
+//! - [`placements`]: commands for placements and moves; [`move_steps`] holds moves, [`inbox`] reads what has arrived.
 //! - [`registers`]: registers that clients at all gateways read and write; [`history`] checks whether that was
 //!   linearizable.
 //! - [`nemesis`]: faults; each proves that it took effect.
@@ -21,12 +22,15 @@ pub mod form;
 pub mod history;
 pub mod http;
 pub mod idle_client;
+pub mod inbox;
 pub mod load;
 pub mod mail_user;
 pub mod mailbox;
+pub mod move_steps;
 pub mod nemesis;
 pub mod node;
 pub mod outbound;
+pub mod placements;
 pub mod ports;
 pub mod prometheus;
 pub mod rare_events;

@@ -157,6 +157,7 @@ impl Driver {
         if !self.catch_up(&mut copier).await? {
             return self.step(transfer, SourceStep::Abort, "abort").await;
         }
+        observe::reach("caught-up").await;
         self.step(transfer, SourceStep::Freeze, "freeze").await?;
         let frozen = async {
             while !copier.next(Pace::Urgent).await?.is_last {}

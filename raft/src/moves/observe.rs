@@ -2,8 +2,9 @@
 //!
 //! In debug builds, `SECURANET_MOVE_STEP=abort:STEP` ends the process after each step of that name, and `pause:STEP`
 //! stops the move there for as long as this node leads the source. `hold:FOLDER` stops it for as long as the folder has a
-//! file with the step's name. The names are `begin`, `import`, `freeze`,
-//! `import-frozen`, `release`, `activate`, `update`, `confirm`, `delete`, `thaw`, `abort`, `discard` and `supersede`.
+//! file with the step's name. The names are `begin`, `import`, `freeze`, `import-frozen`,
+//! `release`, `activate`, `update`, `confirm`, `delete`, `thaw`, `abort`, `discard` and `supersede`.
+//! `caught-up` is the moment before `freeze`; only changes after it cause an `import-frozen`.
 
 use std::{path::Path, time::Duration};
 
@@ -32,6 +33,11 @@ pub(super) async fn step(ticket: Ticket, name: &'static str) {
         id = ticket.id, account = %ticket.account, source = %ticket.source, to = %ticket.target, step = name,
         "account move step committed"
     );
+    reach(name).await;
+}
+
+/// Ends or stops the move here if a test has asked for it.
+pub(super) async fn reach(name: &'static str) {
     if !cfg!(debug_assertions) {
         return;
     }

@@ -9,6 +9,7 @@ mod gateways;
 mod kill;
 mod link;
 mod load_checks;
+mod long_links;
 mod outbound_sites;
 mod probes;
 mod quarantine;

@@ -17,10 +17,12 @@ use securanet_tests::{
         check::{PATIENCE, check},
         load::{Strength, Workload, routed_to, sink},
         node::{Node, Role},
+        placements::Operator,
         replicas,
         sites::{Place, Plan, Sites},
     },
     release::previous_binary,
+    server::address,
 };
 use serde_json::Value;
 
@@ -67,16 +69,52 @@ fn check_not_raised(sites: &Sites, upgraded: &[&str], next: &str) {
     }
 }
 
+/// Commands of the new level are refused with the name of a node that has to be upgraded.
+fn check_new_commands(upgraded: &Node, next: &str) {
+    let moving = format!("account move {} --to-shard 2 --yes", address("ann"));
+    for command in ["placement add europe --sites north,south,west --yes", moving.as_str()] {
+        let words: Vec<&str> = command.split(' ').collect();
+        let refusal = upgraded.cli(&words, "").expect_err(command).to_string();
+        let (_, reason) = refusal.split_once("]: ").unwrap();
+        let names_it = reason.split(|character: char| !character.is_alphanumeric()).any(|word| word == next);
+        assert!(names_it && reason.contains("upgrade"), "{refusal}");
+    }
+}
+
+/// How often the stores other than this node have added or deleted a replica, or installed a snapshot.
+fn copies(sites: &Sites, except: &str) -> (usize, f64) {
+    let (mut replicas, mut snapshots) = (0, 0.0);
+    for store in sites.stores().filter(|store| store.name != except) {
+        let log = store.log();
+        replicas += log.matches("AddLearner").count() + log.matches("replica deleted").count();
+        let counts = store.counts().into_iter();
+        let installed = counts.filter(|(name, _)| name.starts_with("securanet_group_snapshots_installed_total"));
+        snapshots += installed.map(|(_, count)| count).sum::<f64>();
+    }
+    (replicas, snapshots)
+}
+
 fn upgrade(sites: &Sites, order: &[&str]) {
+    let (last, mut before) = (order[order.len() - 1], None);
     for (done, name) in order.iter().enumerate() {
         let node = sites.node(name).unwrap();
         check_not_raised(sites, &order[..done], name);
+        if *name == last {
+            check_new_commands(sites.node("a").unwrap(), last);
+            before = Some(copies(sites, last));
+        }
         node.terminate().unwrap();
         node.set_release(None);
         node.start().unwrap();
         wait_until("the cluster survives the loss of any node", || sites.stores().all(may_go_on));
     }
     wait_until("all groups are raised", || sites.stores().all(is_raised));
+    let has_all = |shard: &Value| shard["replicas"].as_array().is_some_and(|replicas| replicas.len() == 3);
+    let operator = Operator::at(sites, "a").unwrap();
+    operator
+        .await_settled("each store has each shard", |shards| shards.len() == 8 && shards.iter().all(has_all))
+        .unwrap();
+    assert_eq!(Some(copies(sites, last)), before, "raising the level has copied mail");
 }
 
 /// Upgrades a cluster in this order; then `then` tries the previous release on the upgraded cluster.

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use securanet_tests::{
     kubernetes::{
         self, Kubernetes, NODES, Namespace,
@@ -23,7 +23,8 @@ fn three_clusters_that_restart_in_the_same_second_stop_one_store_at_a_time() {
         let sites = ["north", "south", "west"].map(|site| kubernetes.namespace(site));
         kubernetes.step("three clusters form one", || start_sites(&mail, &sites))?;
         kubernetes.step("all stores restart", || mail.under_load(|| restart_sites(&mail, &sites)))?;
-        kubernetes.wait("any site may fail", || mail.status()["survives"]["any_site"] == true)
+        kubernetes.wait("any site may fail", || mail.status()["survives"]["any_site"] == true)?;
+        kubernetes.step("a second store takes over replicas of its site", || add_capacity(&mail))
     });
 }
 
@@ -48,6 +49,29 @@ fn restart_sites(mail: &Installation, sites: &[Namespace]) -> anyhow::Result<()>
     sites.iter().try_for_each(|site| site.kubectl(&["rollout", "restart", "statefulset"]).map(drop))?;
     mail.await_one_at_a_time(&old)?;
     sites.iter().try_for_each(Namespace::rollout)
+}
+
+/// Follows "Add capacity" of the manual for the site north, until the first replica has moved.
+fn add_capacity(mail: &Installation) -> anyhow::Result<()> {
+    mail.cli(&["placement", "set", "default", "--sites", "north,south,west", "--yes"])?;
+    let services = mail.folder.join("manifests/overlays/three-clusters/store-address/service.yaml");
+    let first = fs::read_to_string(&services)?;
+    let second = first.replace("name: store-0", "name: store-1").replace("pod-index: \"0\"", "pod-index: \"1\"");
+    fs::write(services, format!("{first}---\n{second}"))?;
+    mail.edit("manifests/sites/north/kustomization.yaml", "count: 1", "count: 2")?;
+    mail.namespace.kubectl(&["apply", "-k", &mail.folder.join("north").to_string_lossy()])?;
+    mail.kubernetes.add_name(&format!("store-north-1.{HOSTNAME}"), mail.namespace.address("store-1", 2600)?.ip())?;
+    let has_moved = |shard: &Value| {
+        let in_north: Vec<&Value> = list(&shard["replicas"]).filter(|replica| replica["site"] == "north").collect();
+        matches!(in_north[..], [only] if only["node"] == "store-north-1" && only["state"] == "member")
+    };
+    let mut listed = Value::Null;
+    let waited = mail.kubernetes.wait("a replica has moved to the new store", || {
+        let printed = mail.cli(&["shard", "list", "--json"]).unwrap_or_default();
+        listed = serde_json::from_str(&printed).unwrap_or_default();
+        list(&listed["shards"]).any(has_moved)
+    });
+    waited.with_context(|| listed.to_string())
 }
 
 const PREVIOUS: &str = "localhost/securanet:previous";

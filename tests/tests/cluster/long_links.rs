@@ -12,9 +12,8 @@ use securanet_tests::{
     },
     dialogue::Dialogue,
 };
-use serde_json::Value;
 
-const ROUND_TRIP_MILLIS: u32 = 300;
+const ROUND_TRIP_MILLIS: u64 = 300;
 /// Each takes at least a round trip, so together they last for several election timeouts.
 const DELIVERIES: usize = 15;
 /// The first command waits until the group has been unreachable for 5 s. Other writes wait 30 s.
@@ -40,7 +39,7 @@ fn leaders_stay_at_300_ms_and_store_fails_at_once_without_a_majority() -> anyhow
     operator.lead("b", 1)?;
     // A store shows its best round trip of the last minute, so it starts after the change.
     operator.node.terminate()?;
-    let latency = Duration::from_millis((ROUND_TRIP_MILLIS / 2).into());
+    let latency = Duration::from_millis(ROUND_TRIP_MILLIS / 2);
     sites.all_wires().for_each(|(_, wire)| wire.set_latency(latency, Duration::ZERO));
     let terms = || -> anyhow::Result<Vec<u64>> {
         let at_a = Operator::at(&sites, "a")?;
@@ -53,25 +52,17 @@ fn leaders_stay_at_300_ms_and_store_fails_at_once_without_a_majority() -> anyhow
     }
     eventually("the status shows the round trip", || {
         let status = operator.json("status")?;
-        let is_right = |millis: &f64| (f64::from(ROUND_TRIP_MILLIS)..f64::from(2 * ROUND_TRIP_MILLIS)).contains(millis);
-        ensure!(round_trips(&status).iter().filter(|millis| is_right(millis)).count() >= 2, "{status}");
+        let links = status["capacity"]["links"].as_array().with_context(|| status.to_string())?;
+        let millis = links.iter().filter_map(|link| Some(link["round_trip_micros"].as_u64()? / 1000));
+        let right = millis.filter(|millis| (ROUND_TRIP_MILLIS..2 * ROUND_TRIP_MILLIS).contains(millis));
+        ensure!(right.count() >= 2, "{links:?}");
+        let printed = operator.run("status")?;
+        ensure!(printed.contains("round trips:"), "{printed}");
         Ok(())
     })?;
     let after = terms()?;
     ensure!(before == after, "leaders were elected: terms {before:?}, then {after:?}");
     lose_majority(&sites)
-}
-
-/// All round-trip times in a status, in milliseconds.
-fn round_trips(value: &Value) -> Vec<f64> {
-    match value {
-        Value::Array(values) => values.iter().flat_map(round_trips).collect(),
-        Value::Object(fields) => {
-            let own = fields.get("round_trip_millis").and_then(Value::as_f64);
-            fields.values().flat_map(round_trips).chain(own).collect()
-        }
-        _ => Vec::new(),
-    }
 }
 
 fn lose_majority(sites: &Sites) -> anyhow::Result<()> {

@@ -93,6 +93,8 @@ fn restricted_mail_is_on_no_disk_outside_its_region() -> anyhow::Result<()> {
     operator.join("c")?;
     operator.place("add", "europe", ["north", "south", "west"], &["--restricted"])?;
     operator.add_accounts("europe", &["ann", "bob"])?;
+    // Otherwise zoe would belong in europe too.
+    operator.run("policy set account.placement default")?;
     operator.run("policy set filter.blocked_types js")?;
     operator.run(&format!("forward set {} --to bob@mock.example", address("bob")))?;
 

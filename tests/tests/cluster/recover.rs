@@ -14,7 +14,7 @@ use securanet_tests::{
     dialogue::Dialogue,
     server::{Options, Server, binary},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Longer than any step takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -172,29 +172,38 @@ fn recovery_of_some_groups_removes_the_lost_nodes_from_the_directory() {
     let mut others = ["b", "c", "d"].map(|name| Server::member(name, Options::default()).unwrap());
     others.iter_mut().for_each(|node| a.add_node(node).unwrap());
     let [b, c, d] = &mut others;
-    // The groups with their home at d have it as a voter instead of c: without b and d they lose their majority, and
-    // the directory group does not.
+    // The shards of this placement have d as a voter instead of c: without b and d they lose their majority, and the
+    // other groups do not.
+    a.command("placement add far --sites d,a,b").unwrap();
     let placed = |group: &Value, third: &str| {
         let voters: BTreeSet<String> = serde_json::from_value(group["voters"].clone()).unwrap();
         voters == BTreeSet::from(["a", "b", third].map(str::to_owned)) && group["lag_entries"] == 0
     };
     wait_until("three vote in each group", || {
-        let printed = status(c);
-        let mut groups = printed["groups"].as_array().unwrap().iter().enumerate();
-        groups.all(|(number, group)| placed(group, if number % 4 == 3 { "d" } else { "c" }))
+        let printed = status(&a);
+        let groups = printed["groups"].as_array().unwrap();
+        let third = |group: &Value| if group["group"].as_u64().unwrap() > 8 { "d" } else { "c" };
+        groups.len() == 13 && groups.iter().all(|group| placed(group, third(group)))
     });
     b.kill();
     d.kill();
     a.kill();
     let printed = a.cli(&["group", "recover", "--consent", "remove b d"], "").unwrap();
-    assert!(printed.contains("Recovered groups: 3, 7") && printed.contains("removes nodes b, d"), "{printed}");
+    assert!(
+        printed.contains("Recovered groups: 9, 10, 11, 12.") && printed.contains("removes nodes b, d"),
+        "{printed}"
+    );
     a.restart().unwrap();
     wait_until("the directory group has removed them", || {
         let nodes = status(c)["nodes"].clone();
         let states = nodes.as_array().unwrap().iter().map(|node| node["state"].clone());
         states.eq(["active", "removed", "active", "removed"])
     });
-    wait_until("the two remaining stores vote", || vote(c, &["a", "c"]));
+    wait_until("the two remaining stores vote in the groups of both", || {
+        let printed = status(c);
+        let mut groups = printed["groups"].as_array().unwrap().iter().take(9);
+        groups.all(|group| group["voters"] == json!(["a", "c"]) || group["voters"] == json!(["c", "a"]))
+    });
     deliver(c, "m-1");
     await_inbox(&a, "ann", &["m-1"]);
     await_inbox(&a, "bob", &["m-1"]);

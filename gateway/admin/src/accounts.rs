@@ -24,7 +24,8 @@ use crate::{
     input,
     input::{PathParams, QueryParams},
     listing::{self, Kind},
-    names, passwords,
+    moves::AccountPage,
+    names, passwords, placements,
     sources::links,
 };
 
@@ -55,6 +56,12 @@ pub(crate) struct AccountView {
     /// State of its user there, likewise: `enabled`, `disabled`, `shared` or `missing`.
     #[serde(skip_serializing_if = "Option::is_none")]
     source_state: Option<&'static str>,
+    /// Placement of its shard; only when a single account is shown, and all nodes know placements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    placement: Option<String>,
+    /// Placement in which it belongs by policy or source rule, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    belongs_in: Option<String>,
 }
 
 impl From<Account> for AccountView {
@@ -74,6 +81,8 @@ impl From<Account> for AccountView {
             used_messages: None,
             source: None,
             source_state: None,
+            placement: None,
+            belongs_in: None,
         }
     }
 }
@@ -263,7 +272,14 @@ pub(crate) async fn show(
     let account = find(&api, &address).await?;
     let usage = api.client.read_account(location(&account), queries::quota()).await??;
     let link = links::of(&api, &account).await?;
-    let mut view = AccountView::from(account);
+    let mut view = AccountView::from(account.clone());
+    if placements::is_supported(&api) {
+        let layout = placements::layout(&api).await?;
+        let placement = layout.shard(account.group).map(|shard| &shard.placement);
+        let wanted = AccountPage::of(&api, vec![account]).await?.accounts.pop().map(|(_, wanted)| wanted);
+        view.belongs_in = wanted.filter(|wanted| Some(wanted) != placement).map(String::from);
+        view.placement = placement.map(ToString::to_string);
+    }
     view.source = link.as_ref().map(|link| link.source.to_string());
     view.source_state = link.map(|link| match link.state {
         UserState::Enabled => "enabled",

@@ -42,10 +42,12 @@ mod listing;
 mod lists;
 mod mailboxes;
 mod messages;
+mod moves;
 mod names;
 mod node;
 mod nodes;
 mod passwords;
+mod placements;
 mod policies;
 mod postmasters;
 mod probes;
@@ -76,6 +78,10 @@ pub use guard::Peer;
 pub use hosts::Hosts;
 pub use node::{
     ClusterNode, Finding, Node, NodeStatus, OutboundStatus, ReplicaStatus, ScrubReport, ShardStatus, Survives,
+};
+pub use placements::{
+    Capacity, CapacityStatus, Inventories, LinkTransfer, MoveCounts, PlacementPreview, PlacementView, SiteLink,
+    StoreFill, StoreTransfer,
 };
 pub use postmasters::log_postmaster_changes;
 pub use probes::{Probed, serve_probes};

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    Api, ApiError, Backups, GatewayProfile, Problem, compromise, sources,
+    Api, ApiError, Backups, Capacity, GatewayProfile, Problem, compromise, sources,
     warnings::{Review, Status},
 };
 
@@ -40,6 +40,10 @@ pub trait Node: Send + Sync + 'static {
     }
     /// The backups of the cluster; none if this node cannot reach them.
     fn backups(&self) -> Option<Arc<dyn Backups>> {
+        None
+    }
+    /// The capacity and the replicas of the stores; none if this node cannot reach them.
+    fn capacity(&self) -> Option<Arc<dyn Capacity>> {
         None
     }
 }
@@ -223,12 +227,18 @@ pub(crate) async fn status(State(api): State<Api>) -> Result<Json<Status>, ApiEr
     let backups = api.node.backups();
     let backup = OptionFuture::from(backups.as_ref().map(|backups| backups.status()));
     let of_accounts = compromise::problems(&api.client);
-    let (status, backup, of_sources, of_accounts, review) =
-        tokio::join!(api.node.status(), backup, of_sources, of_accounts, Review::read(&api.client));
+    let stores = api.node.capacity();
+    let capacity = OptionFuture::from(stores.as_ref().map(|stores| stores.status()));
+    let (status, backup, capacity, of_sources, of_accounts, mut review) =
+        tokio::join!(api.node.status(), backup, capacity, of_sources, of_accounts, Review::read(&api.client));
     let mut status = status.map_err(ApiError::internal)?;
+    if let Some(capacity) = &capacity {
+        status.problems.extend(capacity.problems.iter().cloned());
+        review.warnings.extend(capacity.warnings.iter().cloned());
+    }
     status.problems.extend(backup.iter().flat_map(|backup| backup.problems.clone()));
     status.problems.extend(of_sources.into_iter().chain(of_accounts));
-    Ok(Json(Status { node: status, review, backup }))
+    Ok(Json(Status { node: status, review, backup, capacity }))
 }
 
 /// Liveness: 200 while the process runs.

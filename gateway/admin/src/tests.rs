@@ -12,6 +12,7 @@ mod held;
 mod messages;
 mod names;
 mod operations;
+mod placements;
 mod queue;
 mod sending;
 
@@ -218,6 +219,10 @@ impl Node for FakeNode {
     fn routes(&self) -> Option<Vec<String>> {
         self.routes.clone()
     }
+
+    fn capacity(&self) -> Option<Arc<dyn crate::Capacity>> {
+        Some(Arc::new(placements::TwoStores))
+    }
 }
 
 /// The API with a fake store.
@@ -305,6 +310,7 @@ async fn account_is_shown_with_its_usage() {
         "created_unix_millis": 1_700_000_000_000_u64,
         "used_bytes": 10,
         "used_messages": 2,
+        "placement": "default",
     });
     assert_eq!(shown, (StatusCode::OK, expected));
 }

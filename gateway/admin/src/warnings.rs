@@ -12,7 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::{
-    BackupStatus, NodeStatus,
+    BackupStatus, CapacityStatus, NodeStatus,
     deleted::usage::DeletedUsage,
     postmasters::{self, RoleAddress},
 };
@@ -31,13 +31,15 @@ pub(crate) struct Status {
     pub(crate) review: Review,
     /// The backups of the cluster.
     pub(crate) backup: Option<BackupStatus>,
+    /// Fill ratios, links, placements and moves.
+    pub(crate) capacity: Option<CapacityStatus>,
 }
 
 /// What the directory says about the settings.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Review {
     /// Settings that should be changed, although mail flows; each with its remedy.
-    warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// The recipients of `postmaster` and `abuse` of each domain; null if they could not be read, which is a warning.
     postmasters: Option<Vec<RoleAddress>>,
     /// Recoverable mail; null while an upgrade is incomplete, or if it could not be read, which is a warning.

@@ -14,8 +14,9 @@ use axum::{Router, middleware, routing::get};
 use self::operation::{Class, Operation, operation};
 use crate::{
     Api, accounts, aliases, backup, bans, compromise, contacts, deleted, deliveries, description, dkim, domains,
-    enrolment, error, explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, node, nodes,
-    passwords, policies, postmasters, probes, quarantine, queue, relays, scrub, sources, tls_reports,
+    enrolment, error, explain, forwardings, gateways, grants, guard, held, lists, mailboxes, messages, moves, node,
+    nodes, passwords, placements, policies, postmasters, probes, quarantine, queue, relays, scrub, sources,
+    tls_reports,
 };
 
 /// All operations. `Allow` lists the methods of a path in the order of their rows.
@@ -60,6 +61,16 @@ pub(crate) static OPERATIONS: &[Operation] = &[
     operation!(nodes::update, Timed),
     operation!(nodes::lead, Timed),
     operation!(nodes::add_token, Timed),
+    operation!(placements::list, Timed),
+    operation!(placements::create, Timed),
+    operation!(placements::update, Timed),
+    operation!(placements::check::check, Untimed),
+    operation!(placements::shards::list, Timed),
+    operation!(placements::rules::set, Timed),
+    operation!(moves::list, Timed),
+    operation!(moves::request::create, Untimed),
+    operation!(moves::show, Timed),
+    operation!(moves::cancel, Timed),
     operation!(enrolment::list, Timed),
     operation!(enrolment::revoke, Timed),
     operation!(sources::list, Untimed),

@@ -20,7 +20,7 @@ use securanet_gateway::{
 };
 
 use self::{settings::SourceSettings, view::SourceView};
-use crate::{Api, ApiError, Problem, domains::change, input, input::PathParams};
+use crate::{Api, ApiError, Problem, domains::change, input, input::PathParams, placements};
 
 /// Entries that one request releases.
 const RELEASES_PER_REQUEST: usize = 100;
@@ -51,7 +51,9 @@ async fn view(api: &Api, source: Source) -> Result<SourceView, ApiError> {
     let state = api.client.source_state(&source.name, Freshness::Now).await?;
     let published_in = api.client.publication(&source.name).await?;
     let trusted_route = api.client.trusted_route(&source.name).await?;
+    let placement_rules = placements::rules::of(api, &source.name).await?;
     let mut view = SourceView::new(source, state, published_in);
+    view.placement_rules = placement_rules;
     view.trusted_route = trusted_route;
     Ok(view)
 }

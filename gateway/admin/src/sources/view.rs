@@ -8,6 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::problems;
+use crate::placements::rules::PlacementRule;
 
 /// A source.
 #[derive(Debug, Serialize, ToSchema)]
@@ -40,6 +41,8 @@ pub(crate) struct SourceView {
     second_names: Vec<String>,
     /// The OU in which local accounts are published.
     published_in: Option<String>,
+    /// The rules that place its new accounts.
+    pub(super) placement_rules: Vec<PlacementRule>,
     /// Number of requested full runs; 0 if the source is not synchronised.
     runs_requested: u64,
     /// The last request whose run has ended.
@@ -100,6 +103,7 @@ impl SourceView {
             exchange_certificates: exchange.certificates.iter().map(ToString::to_string).collect(),
             second_names: exchange.second_names.iter().map(|(name, domain)| format!("{name}={domain}")).collect(),
             published_in,
+            placement_rules: Vec::new(),
             runs_requested: state.requested,
             runs_completed: state.completed,
             is_synchronising: state.lease.is_some_and(|(_, until)| now < until),

@@ -3,16 +3,20 @@
 use std::{sync::Arc, time::Duration};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{Backups, Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, Capacity, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     link::Identity,
     listener::connection::Shutdown,
-    model::{GroupId, ReplicaId, StoreError, level::Level, lifecycle::Lifecycle, nodes, queries},
+    model::{
+        Freshness, GroupId, ReplicaId, StoreError, level::Level, lifecycle::Lifecycle, nodes, placement::Layout,
+        queries,
+    },
     store::{BoxFuture, Store, client::StoreClient, remote::RemoteStore},
 };
 use tokio::time::timeout;
 
 use super::{
+    capacity::{CapacitySurvey, Reach},
     leader_contact::LeaderContact,
     overview::{Overview, votes_of},
 };
@@ -53,8 +57,10 @@ pub(crate) struct GatewayNode {
 
 impl GatewayNode {
     async fn gather(&self) -> NodeStatus {
-        let (reports, nodes, lifecycle) = tokio::join!(self.store_reports(), self.nodes(), self.lifecycle());
-        let overview = Overview::of(Some(self.identity.node.as_str()), &reports, &nodes, &lifecycle);
+        let (reports, nodes, lifecycle, layout) =
+            tokio::join!(self.store_reports(), self.nodes(), self.lifecycle(), self.layout());
+        let overview =
+            Overview::with_layout(Some(self.identity.node.as_str()), &reports, &nodes, &lifecycle, layout.as_ref());
         let mut problems = overview.problems;
         problems.extend(self.store.unreachable().iter().map(|store| format!("store {store} cannot be reached")));
         problems.extend(self.store.accepting().err().map(|error| error.to_string()));
@@ -87,6 +93,15 @@ impl GatewayNode {
             Ok(Ok(lifecycle)) => lifecycle,
             _ => Lifecycle::default(),
         }
+    }
+
+    /// The layout at the nearest store; none if the stores do not respond or may not know the query.
+    async fn layout(&self) -> Option<Layout> {
+        if self.store.level(GroupId::DIRECTORY) < Level::PLACEMENTS {
+            return None;
+        }
+        let client = StoreClient::new(self.store.clone());
+        timeout(NODES_PATIENCE, client.read_as(queries::layout(None), Freshness::Any)).await.ok()?.ok()?
     }
 
     /// The node list from the directory group; if that has no leader, the stores in this gateway's copy.
@@ -131,6 +146,11 @@ impl Node for GatewayNode {
 
     fn backups(&self) -> Option<Arc<dyn Backups>> {
         Some(self.backups.clone())
+    }
+
+    fn capacity(&self) -> Option<Arc<dyn Capacity>> {
+        let client = StoreClient::new(self.store.clone());
+        Some(Arc::new(CapacitySurvey { client, reach: Reach::Gateway(self.peers.clone()) }))
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -2,6 +2,7 @@
 //!
 //! Each store describes itself ([`report`]). A [`survey`] collects these reports, and the [`overview`] is computed from them.
 
+pub(crate) mod capacity;
 pub(crate) mod domain_check;
 pub(crate) mod gateway_node;
 pub(crate) mod gateway_profile;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use securanet_admin::{Backups, GatewayProfile, Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, Capacity, GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     listener::connection::Shutdown,
     model::{GroupId, ReplicaId, StoreError},
@@ -11,7 +11,12 @@ use securanet_gateway::{
 };
 use securanet_raft::{Groups, Stores};
 
-use super::{gateway_profile, readiness::StoreReadiness, survey::Survey};
+use super::{
+    capacity::{CapacitySurvey, Reach},
+    gateway_profile,
+    readiness::StoreReadiness,
+    survey::Survey,
+};
 use crate::{
     backup::survey::BackupSurvey,
     store::{blob_maintenance::BlobMaintenance, disk::DiskWatch},
@@ -121,6 +126,10 @@ impl Node for StoreNode {
 
     fn backups(&self) -> Option<Arc<dyn Backups>> {
         Some(self.backups.clone())
+    }
+
+    fn capacity(&self) -> Option<Arc<dyn Capacity>> {
+        Some(Arc::new(CapacitySurvey { client: self.client.clone(), reach: Reach::Store(self.survey.clone()) }))
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -17,7 +17,7 @@ use super::{
     report::Reporter,
 };
 use crate::cluster::{
-    lifecycle,
+    lifecycle, listed,
     member::{ClusterMember, query_local_directory},
     reports::Reports,
 };
@@ -36,6 +36,7 @@ const STORE_SITES: &str = "securanet_cluster_store_sites";
 
 /// Registers the descriptions of the metrics.
 pub(crate) fn describe() {
+    super::capacity::metric::describe();
     metrics::describe_gauge!(
         SURVIVES,
         "1 while any one node (loss=\"node\") or any one site (loss=\"site\") may be lost and no group stops, as this store sees it"
@@ -65,7 +66,8 @@ impl Survey {
     pub(crate) async fn overview(&self) -> Overview {
         let lifecycle = timeout(LOCAL_PATIENCE, lifecycle::state(&self.groups));
         let (reports, nodes, lifecycle) = tokio::join!(self.reports(), self.nodes(), lifecycle);
-        Overview::of(Some(&self.node), &reports, &nodes, &lifecycle.unwrap_or_default())
+        let layout = listed::layout(&self.groups);
+        Overview::with_layout(Some(&self.node), &reports, &nodes, &lifecycle.unwrap_or_default(), layout.as_deref())
     }
 
     /// The reports of all stores.
@@ -116,6 +118,9 @@ fn publish_groups(overview: &Overview) {
     gauge!(SURVIVES, "loss" => "site").set(f64::from(overview.survives.any_site));
     for group in &overview.groups {
         gauge!(HAS_LEADER, "group" => group.group.to_string()).set(f64::from(group.leader.is_some()));
+    }
+    for group in &overview.unreported {
+        gauge!(HAS_LEADER, "group" => group.to_string()).set(0.0);
     }
 }
 

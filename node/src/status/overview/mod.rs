@@ -18,6 +18,7 @@ use securanet_gateway::model::{
     limits::COMMIT_TIMEOUT_MILLIS,
     nodes::{Node, NodeState},
     outbound::OutboundDepth,
+    placement::{Layout, ShardState},
     report::{GroupReport, MemberReport, NodeReport},
 };
 use securanet_raft::{describe_clock_offset, is_wrong_clock, placement::NEAR_ENTRIES};
@@ -44,25 +45,57 @@ pub(crate) struct Overview {
     pub(crate) nodes: Vec<ClusterNode>,
     pub(crate) survives: Survives,
     pub(crate) groups: Vec<ShardStatus>,
+    /// Shards that no responding store has. They are not among `groups`.
+    pub(crate) unreported: Vec<u32>,
     pub(crate) gateways: Gateways,
     /// Problems that an operator must know of, worst first.
     pub(crate) problems: Vec<String>,
 }
 
 impl Overview {
-    /// Combines the stores' reports and the nodes of the directory group; `own` is the node that creates the overview.
+    /// The overview of a cluster in which each store has each group.
+    #[cfg(test)]
     pub(crate) fn of(own: Option<&str>, reports: &Reports, nodes: &[Node], lifecycle: &Lifecycle) -> Self {
+        Self::with_layout(own, reports, nodes, lifecycle, None)
+    }
+
+    /// Combines the stores' reports and the nodes of the directory group; `own` is the node that creates the overview.
+    pub(crate) fn with_layout(
+        own: Option<&str>,
+        reports: &Reports,
+        nodes: &[Node],
+        lifecycle: &Lifecycle,
+        layout: Option<&Layout>,
+    ) -> Self {
         let reported = Reported::new(own, reports);
         let sites = nodes.iter().map(|node| (node.facts.name.to_string(), node.facts.site.to_string())).collect();
-        let voters: Vec<Voters> = reported.groups.values().map(|group| reported.voters(group)).collect();
+        let placed = layout.into_iter().flat_map(Layout::shards_in_use).filter(|shard| shard.replicas.is_some());
+        let unreported = placed.filter(|shard| !reported.groups.contains_key(&shard.group));
+        let unreported: Vec<u32> = unreported.map(|shard| shard.group.get()).collect();
+        let mut voters: Vec<Voters> = reported.groups.values().map(|group| reported.voters(group)).collect();
+        // A shard that is being created has no mail to lose.
+        voters.retain(|voters| {
+            let shard = layout.and_then(|layout| layout.shard(GroupId::new(voters.group)));
+            shard.is_none_or(|shard| shard.state != ShardState::Creating)
+        });
+        voters.extend(unreported.iter().map(|&group| Voters {
+            group,
+            nodes: BTreeSet::new(),
+            healthy: BTreeSet::new(),
+        }));
+        voters.sort_by_key(|voters| voters.group);
+        let lost = (!unreported.is_empty()).then(|| {
+            format!("no store of shards {} responds: their mail is unavailable, and not counted", numbers(&unreported))
+        });
         let groups = reported.groups.values().map(|group| reported.shard(group)).collect();
         let gateways = Gateways::of(&reported, nodes);
         Self {
-            problems: gateways.problem().into_iter().chain(reported.problems(nodes, lifecycle)).collect(),
+            problems: gateways.problem().into_iter().chain(lost).chain(reported.problems(nodes, lifecycle)).collect(),
             gateways,
             nodes: nodes.iter().map(|node| reported.line(node)).collect(),
             survives: survives(survival(&voters, &sites)),
             groups,
+            unreported,
         }
     }
 }

@@ -329,3 +329,13 @@ fn votes_need_the_reports_of_all_leaders() {
     assert_eq!(votes(&silent(&["b"]), 3), Err("group 2 has no leader".to_owned()));
     assert_eq!(votes(&silent(&NAMES), 3), Err("no store responds".to_owned()));
 }
+
+#[test]
+fn shard_whose_stores_are_all_silent_is_a_problem_and_no_loss_is_survived() {
+    let mut layout = Layout::initial(2);
+    layout.shards[1].replicas = Some(Vec::new());
+    let overview = Overview::with_layout(None, &Reports::new(), &[], &Lifecycle::default(), Some(&layout));
+    assert_eq!(overview.unreported, [2]);
+    assert!(overview.problems.iter().any(|problem| problem.starts_with("no store of shards 2 responds")));
+    assert!(!overview.survives.any_node && !overview.survives.any_site);
+}

@@ -2,9 +2,9 @@
 
 use super::{
     Command, Target,
-    accounts::{account, alias, contact, forward, list, mailbox, password, send_as, source},
+    accounts::{account, alias, contact, forward, list, mailbox, moves, password, send_as, source},
     backup,
-    cluster::{digest, enrolment, group, join, node, preflight, scrub, status},
+    cluster::{digest, enrolment, group, join, node, placement, preflight, scrub, status},
     domains::{dkim, dmarc_report, domain, tls_report},
     machine::{demo, init, package, run},
     mail::{ban, deleted, held, policy, quarantine, queue, relay},
@@ -23,6 +23,9 @@ pub(crate) async fn dispatch(command: Command) -> anyhow::Result<()> {
         Command::CreateCluster(target) => join::create_cluster(&target.config),
         Command::Join(arguments) => join::join(arguments).await,
         Command::Node { action, target } => node::node(&api(&target)?, action).await,
+        Command::Placement { action, target } => placement::placement(&api(&target)?, action).await,
+        Command::Shard { action, target } => placement::shard(&api(&target)?, action).await,
+        Command::Move { action, target } => moves::run(&api(&target)?, action).await,
         Command::Enrolment { action, target } => enrolment::run(&api(&target)?, action).await,
         Command::Preflight { level, target } => preflight::preflight(&api(&target)?, level).await,
 

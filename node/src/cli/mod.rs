@@ -19,11 +19,17 @@ use clap::{Args, Parser, Subcommand};
 
 use self::{
     accounts::{
-        account::Account, alias::Alias, contact::Contact, forward::Forward, list::List, mailbox::Mailbox,
+        account::Account, alias::Alias, contact::Contact, forward::Forward, list::List, mailbox::Mailbox, moves::Move,
         password::Password, send_as::SendAs, source::Source,
     },
     backup::Backup,
-    cluster::{enrolment::Enrolment, group::Group, join::Join, node::Node},
+    cluster::{
+        enrolment::Enrolment,
+        group::Group,
+        join::Join,
+        node::Node,
+        placement::{Placement, Shard},
+    },
     domains::{dkim::Dkim, domain::Domain, tls_report::TlsReport},
     machine::{
         demo::Demo,
@@ -77,6 +83,33 @@ pub(crate) enum Command {
         /// Action on nodes.
         #[command(subcommand)]
         action: Node,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Manage placements: the sites at which mail is stored.
+    Placement {
+        /// Action on placements.
+        #[command(subcommand)]
+        action: Placement,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show the shards: the Raft groups that store the accounts.
+    Shard {
+        /// Action on shards.
+        #[command(subcommand)]
+        action: Shard,
+        /// The node that gets the request.
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show and cancel the moves that `account move` has requested.
+    Move {
+        /// Action on moves.
+        #[command(subcommand)]
+        action: Move,
         /// The node that gets the request.
         #[command(flatten)]
         target: Target,

@@ -6,5 +6,6 @@ mod break_ins;
 mod demo;
 mod growth;
 mod manual_examples;
+mod moves;
 mod old_releases;
 mod operating;

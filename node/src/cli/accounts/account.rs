@@ -6,9 +6,10 @@ use anyhow::bail;
 use clap::Subcommand;
 use hyper::Method;
 use securanet_gateway::mail::visible::{read, visible};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
+    moves::{self, MoveAccounts},
     quota::{QuotaArgs, quota},
     removed,
 };
@@ -97,6 +98,8 @@ pub(crate) enum Account {
         #[command(flatten)]
         quota: QuotaArgs,
     },
+    /// Move accounts to another placement or shard, while they are in use.
+    Move(MoveAccounts),
     /// Recover a removed account with its mail. It is suspended until `account resume`.
     Recover {
         /// Former address of the account.
@@ -153,22 +156,7 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             print_rows(&columns, api.rows(&format!("/v1/accounts{filter}")).await?, json);
         }
         Account::Show { address, json: true } => print_json(&api.get(&account_path(&address)).await?),
-        Account::Show { address, json: false } => {
-            let columns = [
-                ("address", "address"),
-                ("name", "display_name"),
-                ("status", "status"),
-                ("bytes", "used_bytes"),
-                ("of", "quota.bytes_max"),
-                ("messages", "used_messages"),
-                ("of", "quota.messages_max"),
-                ("shard", "group"),
-            ];
-            let account = api.get(&account_path(&address)).await?;
-            let link =
-                [("source", "source"), ("there", "source_state")].into_iter().filter(|_| !account["source"].is_null());
-            print_table(&columns.into_iter().chain(link).collect::<Vec<_>>(), std::slice::from_ref(&account));
-        }
+        Account::Show { address, json: false } => show(&api.get(&account_path(&address)).await?),
         Account::Suspend { address } => suspend(api, &address, true).await?,
         Account::Resume { address } => suspend(api, &address, false).await?,
         Account::Secure { address } => secure(api, &address).await?,
@@ -182,10 +170,28 @@ pub(crate) async fn account(api: &AdminApi, action: Account) -> anyhow::Result<(
             api.json(Method::PATCH, &account_path(&address), Some(change)).await?;
             say!("quota of {address} set");
         }
+        Account::Move(arguments) => moves::request(api, &arguments).await?,
         Account::Recover { address, new_address, id } => removed::recover(api, &address, new_address, id).await?,
         Account::Remove { address, yes } => remove_account(api, &address, yes).await?,
     }
     Ok(())
+}
+
+fn show(account: &Value) {
+    let columns = [
+        ("address", "address"),
+        ("name", "display_name"),
+        ("status", "status"),
+        ("bytes", "used_bytes"),
+        ("of", "quota.bytes_max"),
+        ("messages", "used_messages"),
+        ("of", "quota.messages_max"),
+        ("shard", "group"),
+    ];
+    let optional =
+        [("placement", "placement"), ("belongs in", "belongs_in"), ("source", "source"), ("there", "source_state")];
+    let present = optional.into_iter().filter(|(_, field)| !account[*field].is_null());
+    print_table(&columns.into_iter().chain(present).collect::<Vec<_>>(), std::slice::from_ref(account));
 }
 
 async fn suspend(api: &AdminApi, address: &str, suspended: bool) -> anyhow::Result<()> {

@@ -6,6 +6,7 @@ pub(crate) mod contact;
 pub(crate) mod forward;
 pub(crate) mod list;
 pub(crate) mod mailbox;
+pub(crate) mod moves;
 pub(crate) mod password;
 pub(crate) mod quota;
 pub(crate) mod removed;

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use self::publish::Publish;
 use crate::{
     api::{AdminApi, escape},
-    terminal::{print_json, print_rows, read_password, say, text},
+    cli::cluster::placement::{ask, warn},
+    terminal::{items, print_json, print_rows, read_password, say, text},
 };
 
 /// Actions on sources.
@@ -142,6 +143,15 @@ pub(crate) struct SourceSettings {
     /// is no subdomain. Repeat for several.
     #[arg(long, value_name = "DOMAIN")]
     pub(crate) second_name: Option<Vec<String>>,
+    /// Placement of the new accounts below the entry --under; "" removes that rule. Other rules stay.
+    #[arg(long, value_name = "PLACEMENT", requires = "under")]
+    pub(crate) place: Option<String>,
+    /// The entry for --place: OU=Europe,DC=corp,DC=example.
+    #[arg(long, value_name = "DN", requires = "place")]
+    pub(crate) under: Option<String>,
+    /// Do not ask before a rule for a restricted placement is replaced.
+    #[arg(long, requires = "place")]
+    pub(crate) yes: bool,
 }
 
 const POLL_PAUSE: Duration = Duration::from_millis(200);
@@ -168,10 +178,15 @@ pub(crate) async fn run(api: &AdminApi, action: Source) -> anyhow::Result<()> {
         Source::Add(settings) => {
             let source = api.json(Method::POST, &path(&settings.name), Some(body(&settings)?)).await?;
             say!("source {} added with search base {}", text(&source["name"]), text(&source["base"]));
+            set_rule(api, &settings).await?;
             say!("next: securanet source sync {} --dry-run", text(&source["name"]));
         }
         Source::Set(settings) => {
-            api.json(Method::PATCH, &path(&settings.name), Some(body(&settings)?)).await?;
+            let body = body(&settings)?;
+            if settings.place.is_none() || body.as_object().is_some_and(|fields| !fields.values().all(Value::is_null)) {
+                api.json(Method::PATCH, &path(&settings.name), Some(body)).await?;
+            }
+            set_rule(api, &settings).await?;
             say!("source {} changed", settings.name);
         }
         Source::List { json } => {
@@ -239,10 +254,29 @@ fn body(settings: &SourceSettings) -> anyhow::Result<Value> {
     Ok(body)
 }
 
+/// Sets or removes the rule of `--place`, if that is given.
+async fn set_rule(api: &AdminApi, settings: &SourceSettings) -> anyhow::Result<()> {
+    let (Some(placement), Some(under)) = (&settings.place, &settings.under) else { return Ok(()) };
+    let path = format!("{}/placement-rules", path(&settings.name));
+    let body = |dry_run: bool| Some(json!({ "placement": placement, "under": under, "dry_run": dry_run }));
+    let planned = api.json(Method::PUT, &path, body(true)).await?;
+    if settings.yes || items(&planned["warnings"]).is_empty() {
+        warn(&planned["warnings"]);
+    } else {
+        ask(&planned["warnings"], "change the rule?")?;
+    }
+    api.json(Method::PUT, &path, body(false)).await?;
+    println!("existing accounts stay where they are until `securanet account move --misplaced`");
+    Ok(())
+}
+
 fn show(source: &Value) {
     lines(&source["problems"]).for_each(|problem| println!("!! {problem}"));
     for (title, field) in SETTINGS.iter().filter(|(_, field)| !source[field].is_null() && source[field] != json!([])) {
         println!("{title:<22}{}", text(&source[field]));
+    }
+    for rule in items(&source["placement_rules"]) {
+        println!("{:<22}{} under {}", "placement", text(&rule["placement"]), text(&rule["under"]));
     }
     let state = if source["runs_requested"] == 0 { "no".to_owned() } else { text(&source["last_run"]["summary"]) };
     println!("{:<22}{state}", "synchronised");

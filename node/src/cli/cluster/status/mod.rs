@@ -1,9 +1,10 @@
 //! `securanet status`: problems first, then the losses that the cluster survives, warnings, nodes, waiting mail,
-//! groups, backups and postmasters.
+//! groups, capacity, backups and postmasters.
 //!
 //! It fits one screen of 100 columns; `--all` shows all columns.
 
 mod backup;
+mod capacity;
 mod postmasters;
 
 use securanet_gateway::clock;
@@ -92,6 +93,7 @@ fn screen(status: &Value, all: bool, now_millis: u64) -> String {
         lines.extend([String::new(), mail(groups, now_millis), String::new(), table(&columns, &shown).to_string()]);
     }
     lines.push(String::new());
+    lines.extend(capacity::lines(&status["capacity"], all));
     lines.extend(backup::lines(&status["backup"], now_millis));
     let role_addresses = rows(&status["postmasters"]);
     lines.extend(if all { postmasters::each(role_addresses) } else { postmasters::summary(role_addresses) });
@@ -136,8 +138,7 @@ fn nodes_table(nodes: &[Value], all: bool) -> String {
             Some(false) => "NO",
             None => "-",
         });
-        let leads = self::rows(&node["leads"]).iter().filter_map(|group| u32::try_from(group.as_u64()?).ok());
-        node["leads"] = json!(numbers(&leads.collect::<Vec<_>>()));
+        node["leads"] = json!(shard_numbers(&node["leads"]));
         for field in ["disk_free_bytes", "disk_reserve_bytes", "blobs_awaited_bytes"] {
             node[field] = json!(node[field].as_u64().map(size));
         }
@@ -209,8 +210,13 @@ fn span(seconds: u64) -> String {
     }
 }
 
+/// A JSON array of groups as a short text with ranges.
+pub(crate) fn shard_numbers(groups: &Value) -> String {
+    numbers(&rows(groups).iter().filter_map(|group| u32::try_from(group.as_u64()?).ok()).collect::<Vec<_>>())
+}
+
 /// A size in the largest unit of which it has at least ten.
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     let unit = units.into_iter().find(|(_, bits)| bytes >> bits >= 10);
     unit.map_or_else(|| format!("{bytes} B"), |(unit, bits)| format!("{} {unit}", bytes >> bits))

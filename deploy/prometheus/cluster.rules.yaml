@@ -66,8 +66,11 @@ groups:
           summary: "the cluster does not survive the loss of any one site"
           action: "`securanet status` names the site. Start the stores of the other sites, or add a store there."
           runbook: cluster.md#failures-that-a-cluster-survives
+      # Placements with sites may differ in their number of voters; SecuranetReplicasMissing covers their shards.
       - alert: SecuranetVotersMissing
-        expr: max by (group) (securanet_group_voters) < on () group_left () max(securanet_group_voters)
+        expr: >-
+          max by (group) (securanet_group_voters unless on (group) securanet_shard_replicas_missing)
+          < on () group_left () max(securanet_group_voters unless on (group) securanet_shard_replicas_missing)
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -130,3 +133,35 @@ groups:
           summary: "{{ $labels.instance }} refuses mail: free disk space is below the reserve"
           action: "Free disk space. Until then, lower disk_reserve_bytes and restart the node if necessary."
           runbook: monitoring.md#disk-space
+      - alert: SecuranetStoreFilling
+        expr: max by (store) (securanet_store_fill_ratio) >= 0.8
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "store {{ $labels.store }} has used {{ $value | humanizePercentage }} of its capacity"
+          action: "Enlarge it, or add a store at its site. From 90 % on, no replica or account moves to it."
+          runbook: placements.md#growing-capacity
+      - alert: SecuranetReplicasMissing
+        expr: min by (group) (securanet_shard_replicas_missing) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "shard {{ $labels.group }} lacks a complete replica at {{ $value }} of its sites"
+          action: "`securanet status` names the site and the cause. Start or add a store there, or wait for the copy."
+          runbook: troubleshooting.md#missing-replicas
+      - alert: SecuranetMovesStalled
+        expr: min(securanet_account_moves{state="stalled"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} account moves make no progress"
+          action: "`securanet move list` shows why they wait. They continue once the cause is gone."
+          runbook: moves.md#why-a-move-waits
+      - alert: SecuranetRoundTripLong
+        expr: max by (from, to) (securanet_site_round_trip_seconds) > 0.33
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a round trip between sites {{ $labels.from }} and {{ $labels.to }} takes {{ $value }} s; 0.3 s are supported"
+          action: "Look for congestion or a detour. Until then, leaders may change and commits are slow."
+          runbook: troubleshooting.md#narrow-links

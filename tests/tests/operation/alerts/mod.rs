@@ -69,6 +69,10 @@ fn store_cases() -> Vec<(&'static str, Vec<Series>)> {
                 ("securanet_group_voters{group=\"2\"}", stays("3"), stays("3")),
             ],
         ),
+        ("SecuranetStoreFilling", group("securanet_store_fill_ratio{store=\"a\"}", "0.7", "0.85")),
+        ("SecuranetReplicasMissing", group("securanet_shard_replicas_missing{group=\"9\"}", "0", "1")),
+        ("SecuranetMovesStalled", group("securanet_account_moves{state=\"stalled\"}", "0", "2")),
+        ("SecuranetRoundTripLong", group("securanet_site_round_trip_seconds{from=\"a\",to=\"b\"}", "0.3", "0.4")),
         ("SecuranetMemberLags", group("securanet_group_member_lag_entries{group=\"1\",member=\"b\"}", "9", "5000")),
         ("SecuranetClockWrong", group("securanet_peer_clock_ahead_seconds{node=\"b\"}", "0.1", "-2")),
         ("SecuranetReplicaHollow", group("securanet_group_hollow{instance=\"a\",group=\"1\"}", "0", "1")),
@@ -265,6 +269,16 @@ fn small_cluster_and_site_without_leaders_are_silent() -> anyhow::Result<()> {
         ("securanet_cluster_site_gateways{at=\"west\"}", stays("0")),
     ];
     test_rules("cluster", &(silent_text("small", &small) + &silent_text("follower", &follower)))
+}
+
+#[test]
+fn placement_with_five_voters_is_silent() -> anyhow::Result<()> {
+    let voters = [
+        ("securanet_group_voters{group=\"1\"}", stays("3")),
+        ("securanet_group_voters{group=\"9\"}", stays("5")),
+        ("securanet_shard_replicas_missing{group=\"9\"}", stays("0")),
+    ];
+    test_rules("cluster", &silent_text("five voters", &voters))
 }
 
 #[test]

@@ -28,6 +28,8 @@ page!(contacts, "contacts.md");
 page!(contact_import, "contact_import.md");
 page!(client_setup, "client_setup.md");
 page!(cluster, "cluster.md");
+page!(placements, "placements.md");
+page!(moves, "moves.md");
 page!(residency, "residency.md");
 page!(kubernetes, "kubernetes.md");
 page!(kubernetes_backup, "kubernetes_backup.md");

@@ -6,7 +6,7 @@ use axum::{Json, extract::State};
 use securanet_gateway::model::{
     AccountId, Freshness, GroupId, StoreError,
     nodes::{Node, NodeState},
-    placement::{Layout, Placement, Shard},
+    placement::{Inventory, Layout, Placement, Shard},
     queries,
 };
 use serde::Serialize;
@@ -92,7 +92,6 @@ impl Subject<'_> {
                 check.findings.push(format!("it is not known what store {store} has: {why}; start it, or remove it"));
             }
         }
-        let mut uncounted = Vec::new();
         for node in self.stores_outside() {
             let (store, site) = (node.facts.name.as_str(), &node.facts.site);
             let inventory = inventories.get(store).and_then(|inventory| inventory.as_ref().ok());
@@ -110,25 +109,36 @@ impl Subject<'_> {
                     "store {store} at site {site} has replicas of shards {shards}; `securanet shard list` shows their progress"
                 ));
             }
-            match inventory.map(|inventory| inventory.unreferenced_blobs) {
-                Some(Some(blobs @ 1..)) => check.findings.push(format!(
-                    "store {store} at site {site} has {blobs} unreferenced message parts; wait for its garbage collection"
-                )),
-                Some(None) => uncounted.push(store),
+            match inventory {
+                Some(inventory) => self.add_blobs(&mut check, node, inventory),
                 None if node.state == NodeState::Removed => {
                     check.notes.push(format!("the disk of the removed store {store} at site {site} is not checked"));
                 }
-                Some(Some(0)) | None => {}
+                None => {}
             }
         }
-        if !uncounted.is_empty() {
-            check.notes.push(format!(
-                "message parts that wait for garbage collection are not counted on {}: if mail has left these stores \
-                 recently, parts of it may remain",
-                uncounted.join(", ")
-            ));
-        }
         check
+    }
+
+    /// The uncollected blobs of a store outside the sites. A blob does not record its placement, and a store with other
+    /// shards always has some of those, so there they are only a note.
+    fn add_blobs(&self, check: &mut PlacementCheck, node: &Node, inventory: &Inventory) {
+        let store = format!("store {} at site {}", node.facts.name, node.facts.site);
+        let has_other_shards =
+            inventory.replicas.iter().any(|one| one.group != GroupId::DIRECTORY && !self.has(one.group));
+        match inventory.unreferenced_blobs {
+            None => check.findings.push(format!(
+                "{store} has not counted its unreferenced message parts since it started or deleted a replica; wait"
+            )),
+            Some(0) => {}
+            Some(blobs) if has_other_shards => check.notes.push(format!(
+                "{store} has {blobs} unreferenced message parts; if mail of this placement has left it recently, parts \
+                 of that may be among them"
+            )),
+            Some(blobs) => check
+                .findings
+                .push(format!("{store} has {blobs} unreferenced message parts; wait for its garbage collection")),
+        }
     }
 
     /// Accounts that belong in the placement and are in another.

@@ -137,6 +137,11 @@ impl LocalStore {
             tasks.spawn(maintain_enrolment(config.enrolment.clone(), survey.clone(), shutdown.clone()));
         }
         tasks.spawn(levels::raise_until(survey.clone(), shutdown.clone()));
+        tasks.spawn(crate::status::capacity::metric::measure_until(
+            StoreClient::new(store.clone()),
+            survey.clone(),
+            shutdown.clone(),
+        ));
         backup.start(data, &cluster, &stores.blobs, &disk);
         let others = member.as_ref().map(|member| (member.peers.clone(), member.node_list.clone()));
         let backups = BackupSurvey::new(config, Some(backup), others);

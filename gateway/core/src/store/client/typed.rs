@@ -4,6 +4,7 @@ use securanet_model::{
     Freshness, GroupId, Query, StoreError,
     account::AccountQuery,
     directory::{Cluster, DirectoryQuery},
+    level::Level,
     limits::DIRECTORY_LAG_MILLIS,
     queries::{self, TypedQuery},
 };
@@ -37,6 +38,9 @@ impl StoreClient {
         let TypedQuery { query, unpack } = query;
         if matches!(query, DirectoryQuery::Protection(_)) {
             self.require_screening(GroupId::DIRECTORY)?;
+        }
+        if matches!(query, DirectoryQuery::Placement(_)) {
+            self.require_of_all_stores(Level::PLACEMENTS)?;
         }
         unpack(self.store.query(GroupId::DIRECTORY, Query::Directory(query), as_of).await?.answer)
     }
@@ -109,6 +113,17 @@ impl StoreClient {
         if matches!(query, Query::Deleted(_)) {
             self.require_deleted_mail(group)?;
         }
+        if matches!(query, Query::Move(_)) {
+            self.require_of_all_stores(Level::MOVES)?;
+        }
         unpack(self.store.query(group, query, as_of).await?.answer)
+    }
+
+    /// An older store could not decode the query. The directory group has a level only when all nodes support it.
+    fn require_of_all_stores(&self, level: Level) -> Result<(), StoreError> {
+        if self.store.level(GroupId::DIRECTORY) < level {
+            return Err(StoreError::NeedsUpgrade { nodes: self.store.levels().outdated().to_vec() });
+        }
+        Ok(())
     }
 }

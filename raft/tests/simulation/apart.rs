@@ -13,6 +13,7 @@ use std::{
 use crate::{
     run::{Outcome, run_here},
     trace::Recording,
+    world::Scenario,
 };
 
 const RUN: &str = "SECURANET_SIM_RUN";
@@ -24,9 +25,9 @@ pub(crate) struct Apart {
 
 impl Apart {
     /// Must be the first call of a test. In a process that was started for a seed, it runs that seed and returns `None`.
-    pub(crate) fn for_this_test() -> Option<Self> {
+    pub(crate) fn for_this_test(scenario: Scenario) -> Option<Self> {
         if let Ok(run) = env::var(RUN) {
-            run_requested(&run);
+            run_requested(scenario, &run);
             return None;
         }
         Some(Self { test: thread::current().name().expect("the thread of a test has its name").to_owned() })
@@ -67,7 +68,7 @@ fn read_outcome(seed: u64, recording: Recording, output: &Output) -> Outcome {
 }
 
 /// Runs the seed that the value of the environment variable names, and prints the outcome.
-fn run_requested(run: &str) {
+fn run_requested(scenario: Scenario, run: &str) {
     let (seed, recording) = run.split_once(' ').unwrap();
     let recording = match recording {
         "0" => Recording::Ours,
@@ -75,7 +76,7 @@ fn run_requested(run: &str) {
         "2" => Recording::Kept,
         _ => Recording::Printed,
     };
-    let outcome = run_here(seed.parse().unwrap(), recording);
+    let outcome = run_here(scenario, seed.parse().unwrap(), recording);
     let mut text = String::from("\n");
     outcome.kept.iter().for_each(|event| writeln!(text, "event: {}", event.replace('\n', " ")).unwrap());
     outcome.counts.iter().for_each(|(what, times)| writeln!(text, "count: {times} {what}").unwrap());

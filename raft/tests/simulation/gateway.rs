@@ -3,15 +3,23 @@
 //! When the node fails, its clients go to another gateway, with the same request until its deadline. After that, a
 //! sender of mail submits its message again as a new request.
 
-use std::{sync::Arc, time::Duration};
+mod moves;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use securanet_blob::{BlobStore, Lease};
 use securanet_model::{
-    Address, Answer, Command, Execute, Flags, Freshness, GroupId, KeyedHash, Keyword, MailboxName, ModSeq, Query,
-    Reply, ReversePath, StoreError, Uid,
-    account::{AccountAnswer, AccountCommand, AccountQuery, AccountReply, FlagChange, MailboxInfo, UidSet},
+    AccountId, Address, Answer, Command, Execute, Flags, Freshness, GroupId, KeyedHash, Keyword, MailboxName, ModSeq,
+    Query, Reply, ReversePath, StoreError, Uid,
+    account::{
+        AccountAnswer, AccountCommand, AccountQuery, AccountRef, AccountRefusal, AccountReply, FlagChange, MailboxInfo,
+        UidSet,
+    },
     content::NewMessage,
-    delivery::{Deliver, DeliverReply, Delivered, FanOut, FanOutTarget, QueueCommand, QueueReply, QuotaRule},
+    delivery::{
+        Deliver, DeliverReply, DeliverTo, Delivered, FanOut, FanOutTarget, QueueCommand, QueueReply, QuotaRule,
+    },
+    moves::Location,
     outbound::{
         Acceptance, EnvelopeOptions, Notify, Origin, Outbound, OutboundCommand, OutboundRecipient, OutboundReply,
     },
@@ -20,9 +28,9 @@ use securanet_raft::Groups;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    ledger::{Operation, PendingOperation, Written},
+    ledger::{Ledger, Operation, PendingOperation, Written},
     support::{account, blob, deliver_to, message, now, provision, request_id},
-    world::{ACCOUNTS, World, group_of},
+    world::World,
 };
 
 /// How long a client waits for one gateway, and for all of them.
@@ -31,7 +39,7 @@ const DEADLINE_MILLIS: u64 = 6000;
 /// How often a sender submits an unacknowledged message again.
 const REPEATS_MAX: u32 = 4;
 /// Size of a blob.
-const BLOB_BYTES: usize = 20_000;
+pub(crate) const BLOB_BYTES: usize = 20_000;
 
 /// A client request that is returned to the ledger when the gateway that has it fails.
 struct Held {
@@ -94,7 +102,7 @@ fn unknown(world: &World, pending: PendingOperation) {
         {
             ledger.plan(from, Operation::Deposit { account, number, with_blob, repeats: repeats + 1 });
         }
-        Operation::Provision { .. } => ledger.plan(from, pending.operation),
+        Operation::Provision { .. } | Operation::Administer { .. } => ledger.plan(from, pending.operation),
         _ => world.trace.count("outcome unknown", 1),
     }
 }
@@ -113,25 +121,12 @@ impl Session<'_> {
             return Tried::Unknown;
         }
         let deadline = *pending.deadline.get_or_insert_with(|| now().plus_millis(DEADLINE_MILLIS));
-        let id = pending.id;
-        let make = |group: u32, command: Command| Execute {
-            group: GroupId::new(group),
-            request: request_id(id),
-            deadline,
-            commands: vec![command],
-        };
-        let request = match (&mut pending.request, &mut pending.operation) {
-            (Some(request), _) => request.clone(),
-            (None, Operation::Look { account }) => return self.look(*account).await,
-            (None, Operation::Register { account, value, instead_of }) => {
-                let Some((mailbox, modseq)) = self.register(*account).await else { return Tried::Again };
-                *instead_of = Some(modseq);
-                make(group_of(*account), store(*account, &mailbox, *value, modseq))
-            }
-            (None, operation) => {
-                let (group, command) = command(operation);
-                make(group, command)
-            }
+        let request = match &pending.request {
+            Some(request) => request.clone(),
+            None => match self.prepare(&mut pending.operation).await {
+                Ok((group, commands)) => Execute { group, request: request_id(pending.id), deadline, commands },
+                Err(tried) => return tried,
+            },
         };
         pending.request = Some(request.clone());
         if let Operation::Deposit { number, with_blob: true, .. } | Operation::FanOut { number } = pending.operation {
@@ -147,6 +142,46 @@ impl Session<'_> {
         }
     }
 
+    /// The group and the commands of an operation; or the result of an attempt that needs no request.
+    async fn prepare(&self, operation: &mut Operation) -> Result<(GroupId, Vec<Command>), Tried> {
+        let (group, command) = match operation {
+            Operation::Look { account } => return Err(self.look(*account).await),
+            Operation::Census => return Err(self.census().await),
+            Operation::Purge { account } => return Err(self.purge(*account).await),
+            Operation::Administer { group, commands } => return Ok((GroupId::new(*group), commands.clone())),
+            Operation::Move { account, is_back } => self.request_move(*account, *is_back).await?,
+            Operation::Expunge { account, number } => self.expunge(*account, number).await?,
+            Operation::Provision { account } => (self.locate(*account).await?.group, provision(*account)),
+            Operation::Register { account, value, instead_of } => {
+                let at = self.locate(*account).await?;
+                let (mailbox, modseq) = self.register(*account, at).await.ok_or(Tried::Again)?;
+                *instead_of = Some(modseq);
+                (at.group, store(account_at(*account, at), &mailbox, *value, modseq))
+            }
+            Operation::Deposit { account, number, with_blob, .. } => {
+                let at = self.locate_for_mail(*account).await?;
+                let to = vec![DeliverTo { duplicate_key: duplicate_key(*number), ..recipient(*account, at) }];
+                let message = content(*number, *with_blob);
+                (at.group, Command::Deliver(Deliver { key: None, message, to, quota: QuotaRule::Enforced }))
+            }
+            Operation::FanOut { number } => {
+                let (mut queue, mut targets) = (None, BTreeMap::<GroupId, Vec<DeliverTo>>::new());
+                for account in self.world.accounts() {
+                    let at = self.locate_for_mail(account).await?;
+                    queue.get_or_insert(at.group);
+                    targets.entry(at.group).or_default().push(recipient(account, at));
+                }
+                let targets = targets.into_iter().map(|(group, to)| FanOutTarget { group, to }).collect();
+                let fan_out = FanOut { message: content(*number, true), sender: ReversePath::Null, targets };
+                (queue.unwrap(), Command::Queue(QueueCommand::FanOut(fan_out)))
+            }
+            Operation::Send { group, number } => {
+                (GroupId::new(*group), Command::Outbound(OutboundCommand::Accept(Box::new(outbound_message(*number)))))
+            }
+        };
+        Ok((group, vec![command]))
+    }
+
     /// Stores content on the gateway's own node.
     async fn put(&self, number: u64) {
         let content = content_of(number);
@@ -157,42 +192,26 @@ impl Session<'_> {
         }
     }
 
-    fn handle_replies(&self, pending: &PendingOperation, replies: &[Reply]) -> Tried {
+    fn handle_replies(&self, pending: &mut PendingOperation, replies: &[Reply]) -> Tried {
         let world = self.world;
         let mut ledger = world.ledger.lock().unwrap();
         match (&pending.operation, &replies[0]) {
             (_, Reply::Unknown) => return Tried::Unknown,
+            // Only after this definite refusal may the client turn to another shard.
+            (_, Reply::Account(AccountReply::Refused(AccountRefusal::WrongEpoch(_)))) => {
+                world.trace.count("session sent to another shard", 1);
+                pending.request = None;
+                pending.id = ledger.next_id();
+                return Tried::Again;
+            }
+            (Operation::Expunge { .. } | Operation::Move { .. } | Operation::Administer { .. }, _) => {
+                moves::note_replies(world, &mut ledger, &pending.operation, replies);
+            }
             (Operation::Provision { account }, Reply::Account(AccountReply::Done)) => {
                 tracing::debug!(target: "simulation", account, "provisioned");
             }
-            (
-                Operation::Deposit { account, number, with_blob, repeats },
-                Reply::Deliver(DeliverReply::Outcomes(outcomes)),
-            ) => {
-                let result = ledger.deposits.entry((*account, *number)).or_default();
-                result.acknowledged = true;
-                if *with_blob && matches!(outcomes[0], Delivered::Stored { .. }) {
-                    ledger.with_blobs.insert(*number);
-                }
-                let result = ledger.deposits.entry((*account, *number)).or_default();
-                match &outcomes[0] {
-                    Delivered::Stored { uid, .. } => {
-                        if result.uid.is_some_and(|before| before != uid.get()) {
-                            let what =
-                                format!("duplicate message {number} in mailbox {account}: {result:?} and {uid:?}");
-                            ledger.break_promise(what);
-                        } else {
-                            result.uid = Some(uid.get());
-                        }
-                    }
-                    Delivered::Duplicate => world.trace.count("duplicate suppressed", 1),
-                    refused => ledger.break_promise(format!("{:?}: {refused:?}", pending.operation)),
-                }
-                // Some senders do not receive the reply.
-                if number.is_multiple_of(8) && *repeats == 0 {
-                    let (account, number, with_blob) = (*account, *number, *with_blob);
-                    ledger.plan(world.now() + 100, Operation::Deposit { account, number, with_blob, repeats: 1 });
-                }
+            (Operation::Deposit { .. }, Reply::Deliver(DeliverReply::Outcomes(outcomes))) => {
+                note_deposit(world, &mut ledger, &pending.operation, &outcomes[0]);
             }
             (Operation::FanOut { number }, Reply::Queue(QueueReply::Queued(_))) => {
                 ledger.with_blobs.insert(*number);
@@ -219,11 +238,15 @@ impl Session<'_> {
         Tried::Ended
     }
 
-    async fn ask(&self, account_id: u64, query: AccountQuery) -> Option<AccountAnswer> {
-        let group = GroupId::new(group_of(account_id));
-        let query = Query::Account(account(account_id), query);
-        match timeout(TRY, self.groups.query(group, query, Freshness::Now)).await {
-            Ok(Ok((Answer::Account(answer), _))) => Some(answer),
+    async fn ask(&self, account_id: u64, at: Location, query: AccountQuery) -> Option<AccountAnswer> {
+        let before = self.world.ledger.lock().unwrap().epoch_of(account_id);
+        let query = Query::Account(account_at(account_id, at), query);
+        match timeout(TRY, self.groups.query(at.group, query, Freshness::Now)).await {
+            Ok(Ok((Answer::Account(AccountAnswer::Refused(AccountRefusal::WrongEpoch(_))), _))) => None,
+            Ok(Ok((Answer::Account(answer), _))) => {
+                self.world.ledger.lock().unwrap().serves(account_id, before, at);
+                Some(answer)
+            }
             Ok(Ok((other, _))) => {
                 self.world.break_promise(format!("an account was answered {other:?}"));
                 None
@@ -232,12 +255,16 @@ impl Session<'_> {
         }
     }
 
-    async fn inbox(&self, account_id: u64) -> Option<Box<MailboxInfo>> {
+    async fn inbox(&self, account_id: u64, at: Location) -> Option<Box<MailboxInfo>> {
         let before = *self.world.ledger.lock().unwrap().shown.entry(account_id).or_default();
-        match self.ask(account_id, AccountQuery::MailboxByName(MailboxName::inbox())).await? {
+        match self.ask(account_id, at, AccountQuery::MailboxByName(MailboxName::inbox())).await? {
             AccountAnswer::Mailbox(Some(mailbox)) => {
                 let now = (mailbox.uid_next.get(), mailbox.highest_modseq.get());
-                self.world.ledger.lock().unwrap().shows(account_id, before, now);
+                let (mut ledger, validity) = (self.world.ledger.lock().unwrap(), mailbox.uid_validity.get());
+                ledger.shows(account_id, before, now);
+                if *ledger.validities.entry(account_id).or_insert(validity) != validity {
+                    ledger.break_promise(format!("account {account_id} has a new UIDVALIDITY"));
+                }
                 Some(mailbox)
             }
             other => {
@@ -248,19 +275,20 @@ impl Session<'_> {
     }
 
     async fn look(&self, account_id: u64) -> Tried {
-        self.inbox(account_id).await.map_or(Tried::Again, |_| Tried::Ended)
+        let Ok(at) = self.locate(account_id).await else { return Tried::Again };
+        self.inbox(account_id, at).await.map_or(Tried::Again, |_| Tried::Ended)
     }
 
     /// The value of the register. The read is linearizable, so it must include all acknowledged writes.
-    async fn register(&self, account_id: u64) -> Option<(MailboxInfo, ModSeq)> {
+    async fn register(&self, account_id: u64, at: Location) -> Option<(MailboxInfo, ModSeq)> {
         let acknowledged = {
             let ledger = self.world.ledger.lock().unwrap();
             let written = ledger.written.get(&account_id);
             written.and_then(|written| written.iter().map(|written| written.modseq).max()).unwrap_or_default()
         };
-        let mailbox = self.inbox(account_id).await?;
+        let mailbox = self.inbox(account_id, at).await?;
         let states = AccountQuery::States { mailbox: mailbox.id, uids: UidSet::from_uids([Uid::FIRST]), rows_max: 1 };
-        let AccountAnswer::States(states) = self.ask(account_id, states).await? else { return None };
+        let AccountAnswer::States(states) = self.ask(account_id, at, states).await? else { return None };
         let state = states.first()?;
         let mut ledger = self.world.ledger.lock().unwrap();
         if state.modseq.get() < acknowledged {
@@ -269,6 +297,29 @@ impl Session<'_> {
         }
         ledger.held(account_id, state.modseq.get(), value_of(&state.flags));
         Some((*mailbox, state.modseq))
+    }
+}
+
+fn note_deposit(world: &World, ledger: &mut Ledger, deposit: &Operation, outcome: &Delivered) {
+    let Operation::Deposit { account, number, with_blob, repeats } = *deposit else { return };
+    if with_blob && matches!(outcome, Delivered::Stored { .. } | Delivered::Redirected) {
+        ledger.with_blobs.insert(number);
+    }
+    let result = ledger.deposits.entry((account, number)).or_default();
+    result.acknowledged = true;
+    match outcome {
+        Delivered::Stored { uid, .. } if result.uid.is_some_and(|before| before != uid.get()) => {
+            let what = format!("duplicate message {number} in mailbox {account}: {result:?} and {uid:?}");
+            ledger.break_promise(what);
+        }
+        Delivered::Stored { uid, .. } => result.uid = Some(uid.get()),
+        Delivered::Duplicate => world.trace.count("duplicate suppressed", 1),
+        Delivered::Redirected => world.trace.count("delivery redirected", 1),
+        Delivered::Refused(refusal) => ledger.break_promise(format!("{deposit:?}: {refusal:?}")),
+    }
+    // Some senders do not receive the reply.
+    if number.is_multiple_of(8) && repeats == 0 {
+        ledger.plan(world.now() + 100, Operation::Deposit { account, number, with_blob, repeats: 1 });
     }
 }
 
@@ -288,7 +339,7 @@ pub(crate) fn value_of(flags: &Flags) -> u64 {
     flags.keywords().iter().find_map(|keyword| keyword.as_str().strip_prefix('v')?.parse().ok()).unwrap_or(0)
 }
 
-fn store(account_id: u64, mailbox: &MailboxInfo, value: u64, instead_of: ModSeq) -> Command {
+fn store(account: AccountRef, mailbox: &MailboxInfo, value: u64, instead_of: ModSeq) -> Command {
     let store = AccountCommand::StoreFlags {
         mailbox: mailbox.id,
         uids: UidSet::from_uids([Uid::FIRST]),
@@ -296,7 +347,7 @@ fn store(account_id: u64, mailbox: &MailboxInfo, value: u64, instead_of: ModSeq)
         flags: Flags::new(Default::default(), [Keyword::parse(&format!("v{value}")).unwrap()]),
         unchanged_since: Some(instead_of),
     };
-    Command::Account(account(account_id), store)
+    Command::Account(account, store)
 }
 
 fn duplicate_key(number: u64) -> Option<KeyedHash> {
@@ -305,41 +356,22 @@ fn duplicate_key(number: u64) -> Option<KeyedHash> {
     number.is_multiple_of(2).then_some(KeyedHash(key))
 }
 
-fn command(operation: &mut Operation) -> (u32, Command) {
-    let content = |number: u64, with_blob: bool| -> NewMessage {
-        let blobs = if with_blob { vec![blob(number)] } else { Vec::new() };
-        let mut message = message(number, &blobs);
-        // Every other one claims to be large, so that it is sent ahead.
-        if !number.is_multiple_of(2) {
-            message.blobs.iter_mut().for_each(|blob| blob.size_bytes = 1 << 20);
-        }
-        message
-    };
-    match operation {
-        Operation::Provision { account } => (group_of(*account), provision(*account)),
-        Operation::Deposit { account, number, with_blob, .. } => {
-            let mut to = deliver_to(*account);
-            to.duplicate_key = duplicate_key(*number);
-            let message = content(*number, *with_blob);
-            let deliver = Deliver { key: None, message, to: vec![to], quota: QuotaRule::Enforced };
-            (group_of(*account), Command::Deliver(deliver))
-        }
-        Operation::FanOut { number } => {
-            let targets = [1, 2].map(|group| {
-                let to = ACCOUNTS.iter().filter(|(_, of)| *of == group).map(|(id, _)| deliver_to(*id)).collect();
-                FanOutTarget { group: GroupId::new(group), to }
-            });
-            let message = content(*number, true);
-            let fan_out = FanOut { message, sender: ReversePath::Null, targets: targets.to_vec() };
-            (1, Command::Queue(QueueCommand::FanOut(fan_out)))
-        }
-        Operation::Send { group, number } => {
-            (*group, Command::Outbound(OutboundCommand::Accept(Box::new(outbound_message(*number)))))
-        }
-        Operation::Register { .. } | Operation::Look { .. } => {
-            unreachable!("these are read first")
-        }
+fn content(number: u64, with_blob: bool) -> NewMessage {
+    let blobs = if with_blob { vec![blob(number)] } else { Vec::new() };
+    let mut message = message(number, &blobs);
+    // Every other one claims to be large, so that it is sent ahead.
+    if !number.is_multiple_of(2) {
+        message.blobs.iter_mut().for_each(|blob| blob.size_bytes = 1 << 20);
     }
+    message
+}
+
+fn account_at(account: u64, at: Location) -> AccountRef {
+    AccountRef { id: AccountId::new(account), epoch: at.epoch }
+}
+
+fn recipient(account: u64, at: Location) -> DeliverTo {
+    DeliverTo { account: account_at(account, at), ..deliver_to(account) }
 }
 
 fn outbound_message(number: u64) -> Acceptance {

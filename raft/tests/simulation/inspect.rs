@@ -8,7 +8,7 @@ use std::{
 use securanet_kv::{Direction, KeyRange, Read};
 use securanet_model::{
     Answer, Freshness, GroupId, MailboxName, Query,
-    account::{AccountAnswer, AccountQuery, UidSet},
+    account::{AccountAnswer, AccountQuery, AccountRef, UidSet},
     delivery::{QueueAnswer, QueueQuery},
     outbound::{Filter, ItemView, OutboundAnswer, OutboundQuery, State},
 };
@@ -22,7 +22,7 @@ use crate::{
     world::{ACCOUNTS, SHARDS, World},
 };
 
-async fn ask(groups: &Groups, group: u32, query: Query) -> Result<Answer, String> {
+pub(crate) async fn ask(groups: &Groups, group: u32, query: Query) -> Result<Answer, String> {
     let asked = timeout(Duration::from_secs(2), groups.query(GroupId::new(group), query, Freshness::Now)).await;
     let (answer, _) = asked.map_err(|_| "no reply".to_owned())?.map_err(|error| error.to_string())?;
     Ok(answer)
@@ -55,29 +55,44 @@ pub(crate) async fn inspect(world: &World, groups: &Groups) -> Result<(), String
         check_sent(world, group, &items, depth.uncertain);
     }
     for (id, group) in ACCOUNTS {
-        let by_name = Query::Account(account(id), AccountQuery::MailboxByName(MailboxName::inbox()));
-        let Answer::Account(AccountAnswer::Mailbox(Some(mailbox))) = ask(groups, group, by_name).await? else {
-            return Err(format!("account {id} has no INBOX"));
-        };
-        let messages =
-            AccountQuery::Messages { mailbox: mailbox.id, uids: UidSet::all(), with_summary: false, rows_max: 1000 };
-        let messages = ask(groups, group, Query::Account(account(id), messages)).await?;
-        let Answer::Account(AccountAnswer::Messages(messages)) = messages else {
-            return Err(format!("account {id} lists no messages"));
-        };
-        let rows: Vec<(u64, u32)> =
-            messages.iter().map(|message| (message.internal_date.get(), message.state.uid.get())).collect();
-        check_mailbox(world, id, &rows);
-        if let Some(first) = messages.first() {
-            let mut ledger = world.ledger.lock().unwrap();
-            ledger.held(id, first.state.modseq.get(), value_of(&first.state.flags));
-            let last = ledger.written.get(&id).and_then(|written| written.iter().map(|one| one.modseq).max());
-            if last.is_some_and(|last| last > first.state.modseq.get()) {
-                ledger.break_promise(format!("account {id}: the register forgot {last:?}: {:?}", first.state));
-            }
-        }
+        check_account(world, groups, group, account(id)).await?;
     }
     Ok(())
+}
+
+/// Compares the INBOX of an account with the ledger; returns the numbers of its messages.
+pub(crate) async fn check_account(
+    world: &World,
+    groups: &Groups,
+    group: u32,
+    account: AccountRef,
+) -> Result<Vec<u64>, String> {
+    let id = account.id.get();
+    let by_name = Query::Account(account, AccountQuery::MailboxByName(MailboxName::inbox()));
+    let Answer::Account(AccountAnswer::Mailbox(Some(mailbox))) = ask(groups, group, by_name).await? else {
+        return Err(format!("account {id} has no INBOX"));
+    };
+    let messages =
+        AccountQuery::Messages { mailbox: mailbox.id, uids: UidSet::all(), with_summary: false, rows_max: 1000 };
+    let messages = ask(groups, group, Query::Account(account, messages)).await?;
+    let Answer::Account(AccountAnswer::Messages(messages)) = messages else {
+        return Err(format!("account {id} lists no messages"));
+    };
+    let rows: Vec<(u64, u32)> =
+        messages.iter().map(|message| (message.internal_date.get(), message.state.uid.get())).collect();
+    check_mailbox(world, id, &rows);
+    let (shown, last) =
+        ((mailbox.uid_next.get(), mailbox.highest_modseq.get()), world.ledger.lock().unwrap().shown.get(&id).copied());
+    world.ledger.lock().unwrap().shows(id, last.unwrap_or_default(), shown);
+    if let Some(first) = messages.first() {
+        let mut ledger = world.ledger.lock().unwrap();
+        ledger.held(id, first.state.modseq.get(), value_of(&first.state.flags));
+        let last = ledger.written.get(&id).and_then(|written| written.iter().map(|one| one.modseq).max());
+        if last.is_some_and(|last| last > first.state.modseq.get()) {
+            ledger.break_promise(format!("account {id}: the register forgot {last:?}: {:?}", first.state));
+        }
+    }
+    Ok(rows.into_iter().map(|(number, _)| number).collect())
 }
 
 /// Checks that no acknowledged message is missing or duplicated, and that the UIDs are those of the replies.
@@ -93,8 +108,14 @@ fn check_mailbox(world: &World, id: u64, rows: &[(u64, u32)]) {
         broken.push(format!("message {number} is in mailbox {id} with the UIDs {uids:?}"));
     }
     for ((_, number), result) in ledger.deposits.iter().filter(|((account, _), _)| *account == id) {
+        let expunge = ledger.expunges.get(&(id, *number));
         match (found.get(number), result.uid) {
-            (None, _) if result.acknowledged => broken.push(format!("message {number} is lost from mailbox {id}")),
+            (Some(_), _) if expunge == Some(&true) => {
+                broken.push(format!("expunged message {number} is in mailbox {id}"))
+            }
+            (None, _) if result.acknowledged && expunge.is_none() => {
+                broken.push(format!("message {number} is lost from mailbox {id}"))
+            }
             (Some(uids), Some(uid)) if uids[0] != uid => {
                 broken.push(format!("message {number} of mailbox {id} has UID {} after {uid}", uids[0]));
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use securanet_model::{Execute, ModSeq, UnixMillis};
+use securanet_model::{Command, Execute, ModSeq, UnixMillis, moves::Location};
 
 /// An operation that a client wants.
 #[derive(Clone, PartialEq, Debug)]
@@ -11,7 +11,7 @@ pub(crate) enum Operation {
     Provision { account: u64 },
     /// Store this message in this mailbox.
     Deposit { account: u64, number: u64, with_blob: bool, repeats: u32 },
-    /// Store this message in all mailboxes, through the queue of group 1.
+    /// Store this message in all mailboxes, through the queue of the first account's group.
     FanOut { number: u64 },
     /// Send this message through the queue of this group.
     Send { group: u32, number: u64 },
@@ -20,6 +20,16 @@ pub(crate) enum Operation {
     Register { account: u64, value: u64, instead_of: Option<ModSeq> },
     /// Read an account.
     Look { account: u64 },
+    /// Expunge a message of this account; its number is chosen when the request is created.
+    Expunge { account: u64, number: Option<u64> },
+    /// Destroy the deleted mail of this account, which frees its blobs.
+    Purge { account: u64 },
+    /// Request a move of this account, if possible to a shard in which it was before.
+    Move { account: u64, is_back: bool },
+    /// Ask each shard which accounts it serves.
+    Census,
+    /// Commit these commands of the operator.
+    Administer { group: u32, commands: Vec<Command> },
 }
 
 /// A pending operation: gateways try it one after another, with the same request.
@@ -79,6 +89,12 @@ pub(crate) struct Ledger {
     pub(crate) values: BTreeMap<(u64, u64), u64>,
     /// The highest UIDNEXT and MODSEQ that was read, by account.
     pub(crate) shown: BTreeMap<u64, (u32, u64)>,
+    /// The UIDVALIDITY of the INBOX, by account.
+    pub(crate) validities: BTreeMap<u64, u32>,
+    /// By account and number: whether the expunge was acknowledged.
+    pub(crate) expunges: BTreeMap<(u64, u64), bool>,
+    /// The shards in which an account was seen, by account and epoch.
+    pub(crate) places: BTreeMap<u64, BTreeMap<u32, u32>>,
     /// By queue group and number.
     pub(crate) dots: BTreeMap<(u32, u64), Vec<Dot>>,
     /// Broken promises.
@@ -87,8 +103,13 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn plan(&mut self, from: u64, operation: Operation) {
+        let id = self.next_id();
+        self.waiting.push_back(PendingOperation { id, operation, from, request: None, deadline: None });
+    }
+
+    pub(crate) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
-        self.waiting.push_back(PendingOperation { id: self.last_id, operation, from, request: None, deadline: None });
+        self.last_id
     }
 
     /// The next operation that is due.
@@ -125,6 +146,28 @@ impl Ledger {
         }
         let shown = self.shown.entry(account).or_default();
         *shown = (shown.0.max(now.0), shown.1.max(now.1));
+    }
+
+    /// The latest epoch in which the account was seen.
+    pub(crate) fn epoch_of(&self, account: u64) -> u32 {
+        self.places.get(&account).and_then(|places| places.keys().last().copied()).unwrap_or(0)
+    }
+
+    /// Notes that a shard has or had the account. Each epoch belongs to one shard.
+    pub(crate) fn was_at(&mut self, account: u64, at: Location) {
+        let (group, epoch) = (at.group.get(), at.epoch.get());
+        let known = *self.places.entry(account).or_default().entry(epoch).or_insert(group);
+        if known != group {
+            self.break_promise(format!("account {account} has epoch {epoch} in shards {known} and {group}"));
+        }
+    }
+
+    /// Notes that a shard served the account in a linearizable read; epoch `before` was known when it started.
+    pub(crate) fn serves(&mut self, account: u64, before: u32, at: Location) {
+        if at.epoch.get() < before {
+            self.break_promise(format!("account {account} is served at {at:?}, and with epoch {before} elsewhere"));
+        }
+        self.was_at(account, at);
     }
 
     /// Notes the value of the register at this MODSEQ.

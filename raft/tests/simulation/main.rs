@@ -12,6 +12,7 @@ mod gateway;
 mod inspect;
 mod learner;
 mod ledger;
+mod moving;
 mod node;
 mod run;
 #[path = "../support/mod.rs"]
@@ -35,6 +36,7 @@ use std::{
 use apart::Apart;
 use run::{Outcome, run_here};
 use trace::Recording;
+use world::Scenario;
 
 /// Seeds that are run twice.
 const TWICE: Range<u64> = 0..50;
@@ -59,8 +61,8 @@ const RARE: [&str; 14] = [
     "outcome unknown",
 ];
 
-fn seeds() -> Range<u64> {
-    let Ok(said) = std::env::var("SECURANET_SIM_SEEDS") else { return STANDARD };
+fn seeds(standard: Range<u64>) -> Range<u64> {
+    let Ok(said) = std::env::var("SECURANET_SIM_SEEDS") else { return standard };
     let range = said.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
     range.unwrap_or_else(|| panic!("SECURANET_SIM_SEEDS={said}: use FROM..TO"))
 }
@@ -101,8 +103,17 @@ fn first_difference(apart: &Apart, seed: u64) -> String {
 
 #[test]
 fn seed_gives_the_same_run_twice_to_the_last_byte() {
-    let Some(apart) = Apart::for_this_test() else { return };
-    let outcomes = run_all(TWICE, |seed| {
+    run_twice(Scenario::Fixed, TWICE);
+}
+
+#[test]
+fn seed_with_moves_gives_the_same_run_twice() {
+    run_twice(Scenario::Moving, seeds(moving::TWICE));
+}
+
+fn run_twice(scenario: Scenario, seeds: Range<u64>) {
+    let Some(apart) = Apart::for_this_test(scenario) else { return };
+    let outcomes = run_all(seeds, |seed| {
         let (mut one, other) = (apart.run(seed, Recording::All), apart.run(seed, Recording::All));
         if (&one.hash, one.events) != (&other.hash, other.events) {
             one.broken.push(first_difference(&apart, seed));
@@ -119,14 +130,24 @@ fn seed_gives_the_same_run_twice_to_the_last_byte() {
 
 #[test]
 fn run_in_this_process_keeps_every_promise() {
-    let outcome = run_here(0, Recording::Ours);
+    let outcome = run_here(Scenario::Fixed, 0, Recording::Ours);
     assert!(outcome.broken.is_empty(), "{:#?}", outcome.broken);
 }
 
 #[test]
 fn every_seed_keeps_every_promise() {
-    let Some(apart) = Apart::for_this_test() else { return };
-    let (seeds, begun) = (seeds(), Instant::now());
+    check_seeds(Scenario::Fixed, seeds(STANDARD), &RARE, "every_seed");
+}
+
+#[test]
+fn moves_of_replicas_and_accounts_keep_every_promise() {
+    check_seeds(Scenario::Moving, seeds(moving::STANDARD), &moving::RARE, "moves_of");
+}
+
+/// Runs seeds and prints what happened in them. `filter` selects the calling test.
+fn check_seeds(scenario: Scenario, seeds: Range<u64>, rare: &[&str], filter: &str) {
+    let Some(apart) = Apart::for_this_test(scenario) else { return };
+    let begun = Instant::now();
     let recording =
         if std::env::var_os("SECURANET_SIM_PRINT").is_some() { Recording::Printed } else { Recording::Ours };
     let outcomes = run_all(seeds.clone(), |seed| apart.run(seed, recording));
@@ -144,14 +165,14 @@ fn every_seed_keeps_every_promise() {
     if let Some(seed) = broken.iter().min() {
         panic!(
             "{} of {} seeds break promises: {broken:?}; again: SECURANET_SIM_SEEDS={seed}..{} SECURANET_SIM_PRINT=1 \
-             cargo nextest run -p securanet-raft --test simulation --no-capture every_seed",
+             cargo nextest run -p securanet-raft --test simulation --no-capture {filter}",
             broken.len(),
             outcomes.len(),
             seed + 1
         );
     }
     if seeds.end - seeds.start >= STANDARD.end - STANDARD.start {
-        let never: Vec<_> = RARE.iter().filter(|what| !counts.keys().any(|seen| seen == *what)).collect();
+        let never: Vec<_> = rare.iter().filter(|what| !counts.keys().any(|seen| seen == *what)).collect();
         assert!(never.is_empty(), "this never happened: {never:?}");
     }
 }

@@ -7,18 +7,18 @@ use securanet_raft::{FlushPolicy, Groups, RetentionPolicy, Settings, Timing};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    gateway, inspect,
+    gateway, inspect, moving,
     support::{Random, settings},
     wire::{self, Wires},
     worker,
-    world::{Order, SHARDS, World, name, replica},
+    world::{Order, SHARDS, Scenario, World, name, replica},
 };
 
 /// Client requests that a gateway executes at the same time.
 const SESSIONS: usize = 3;
 
 /// All sizes and times are a few times smaller than on real machines, so that much happens in little time.
-fn tuned(world: &World, node: usize) -> Settings {
+pub(crate) fn tuned(world: &World, node: usize) -> Settings {
     let mut random = Random::new(world.seed ^ 0x7ace);
     let mut settings = settings(SHARDS);
     settings.node = name(node);
@@ -57,7 +57,7 @@ pub(crate) async fn run(world: World, node: usize) -> Result<(), Box<dyn std::er
 }
 
 /// Executes the orders for the node.
-async fn execute_orders(world: World, node: usize, groups: Groups) {
+pub(crate) async fn execute_orders(world: World, node: usize, groups: Groups) {
     loop {
         sleep(Duration::from_millis(20)).await;
         let Some(order) = world.orders.lock().unwrap().entry(node).or_default().pop_front() else { continue };
@@ -71,21 +71,27 @@ async fn execute_orders(world: World, node: usize, groups: Groups) {
 
 async fn one(world: &World, groups: &Groups, order: Order) -> Result<(), String> {
     let group = |group| GroupId::new(group);
-    let id = |node| ReplicaId::new(replica(node));
+    let status = |of: u32| groups.status().into_iter().find(|status| status.group.get() == of);
+    // A replica that the layout lists has an id of its own.
+    let id = |of: u32, node| {
+        let member = status(of).and_then(|status| status.members.into_iter().find(|member| member.node == name(node)));
+        ReplicaId::new(member.map_or(replica(node), |member| member.replica))
+    };
     let leads = |group: u32| {
         let leads = groups.is_leader(GroupId::new(group));
         leads.then_some(()).ok_or_else(|| "it does not lead".to_owned())
     };
+    let level = if world.scenario == Scenario::Fixed { Level::SECOND } else { Level::NEWEST };
     let text = |error: securanet_model::StoreError| error.to_string();
     let done = match order {
         Order::TransferLeader { group: of, to } => {
             leads(of)?;
-            groups.transfer_leader(group(of), id(to)).await.map_err(text)?;
+            groups.transfer_leader(group(of), id(of, to)).await.map_err(text)?;
             "leader handed over"
         }
         Order::Demote { group: of, node } => {
             leads(of)?;
-            groups.demote(group(of), id(node)).await.map_err(text)?;
+            groups.demote(group(of), id(of, node)).await.map_err(text)?;
             "voter demoted"
         }
         Order::Promote { group: of, node } => {
@@ -94,20 +100,23 @@ async fn one(world: &World, groups: &Groups, order: Order) -> Result<(), String>
             if voters.contains(&replica(node)) {
                 return Ok(());
             }
-            groups.add_learner(group(of), id(node), &name(node)).await.map_err(text)?;
-            groups.promote(group(of), id(node)).await.map_err(text)?;
+            groups.add_learner(group(of), id(of, node), &name(node)).await.map_err(text)?;
+            groups.promote(group(of), id(of, node)).await.map_err(text)?;
             "learner promoted"
         }
         Order::Flush => {
             groups.flush().await.map_err(text)?;
             "flushed by order"
         }
-        Order::Raise => match groups.raise_levels(Level::SECOND).await.map_err(text)? {
+        Order::Raise => match groups.raise_levels(level).await.map_err(text)? {
             0 => return Ok(()),
             _ => "groups raised",
         },
         Order::Inspect => {
-            let found = inspect::inspect(world, groups).await;
+            let found = match world.scenario {
+                Scenario::Fixed => inspect::inspect(world, groups).await,
+                Scenario::Moving => moving::inspect(world, groups).await,
+            };
             *world.inspected.lock().unwrap() = Some(found.clone());
             return found;
         }

@@ -18,10 +18,10 @@ use crate::{
     gateway,
     inspect::state_hash,
     ledger::Operation,
-    node,
+    moving, node,
     support::{Random, truth},
     trace::{Recording, Trace},
-    world::{ACCOUNTS, Order, SHARDS, Shared, World, disk_takes, name, replica},
+    world::{ACCOUNTS, Order, SHARDS, Scenario, Shared, World, disk_takes, name, replica},
 };
 
 /// The time between two steps of the network.
@@ -36,7 +36,7 @@ const REST_MILLIS: u64 = 40_000;
 /// Longer than a message is held back after a final dot without a reply.
 const DOUBT: Duration = Duration::from_secs(12 * 60);
 
-/// A run takes less than a second.
+/// A run takes some seconds at most.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 thread_local! {
@@ -58,7 +58,7 @@ pub(crate) struct Outcome {
 }
 
 /// Runs a seed on a thread of its own; only once per process (see [`crate::apart`]).
-pub(crate) fn run_here(seed: u64, recording: Recording) -> Outcome {
+pub(crate) fn run_here(scenario: Scenario, seed: u64, recording: Recording) -> Outcome {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let others = panic::take_hook();
@@ -75,9 +75,13 @@ pub(crate) fn run_here(seed: u64, recording: Recording) -> Outcome {
         chance::simulate(seed);
         securanet_raft::runtime::simulate(disk_takes);
         let trace = Trace::new(recording);
-        let world = Shared::new(seed, trace.clone());
+        let world = Shared::new(scenario, seed, trace.clone());
         let broken = tracing::subscriber::with_default(trace.clone(), || {
-            panic::catch_unwind(|| Run::new(&world).run()).unwrap_or_default();
+            let run = || match scenario {
+                Scenario::Fixed => Run::new(&world).run(),
+                Scenario::Moving => moving::run(Run::new(&world)),
+            };
+            panic::catch_unwind(run).unwrap_or_default();
             let mut broken =
                 std::mem::take(&mut world.ledger.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).broken);
             broken.extend(PANICS.take().into_iter().map(|panic| format!("panic: {panic}")));
@@ -98,10 +102,10 @@ pub(crate) fn run_here(seed: u64, recording: Recording) -> Outcome {
     })
 }
 
-struct Run<'a> {
+pub(crate) struct Run<'a> {
     sim: Sim<'a>,
-    world: World,
-    ticks: u64,
+    pub(crate) world: World,
+    pub(crate) ticks: u64,
     down: BTreeSet<usize>,
     /// The current fault of the network.
     network: Option<Fault>,
@@ -119,7 +123,10 @@ impl Run<'_> {
         let mut sim = builder.build();
         for node in 0..world.nodes {
             let world = world.clone();
-            sim.host(name(node), move || node::run(world.clone(), node));
+            match world.scenario {
+                Scenario::Fixed => sim.host(name(node), move || node::run(world.clone(), node)),
+                Scenario::Moving => sim.host(name(node), move || moving::run_store(world.clone(), node)),
+            }
         }
         let states = BTreeMap::new();
         Self { sim, world: world.clone(), ticks: 0, down: BTreeSet::new(), network: None, states }
@@ -189,7 +196,7 @@ impl Run<'_> {
         true
     }
 
-    fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         if let Err(error) = self.sim.step() {
             self.world.break_promise(format!("a node ended: {error}"));
         }
@@ -233,7 +240,7 @@ impl Run<'_> {
         (0..self.world.nodes).filter(|node| !but.contains(node)).collect()
     }
 
-    fn apply(&mut self, fault: Fault) {
+    pub(crate) fn apply(&mut self, fault: Fault) {
         tracing::info!(target: "simulation", ?fault, "fault applied");
         match fault {
             Fault::Crash { node, cut, kept } => self.crash(node, cut, kept),

@@ -48,14 +48,47 @@ struct Record {
     counts: BTreeMap<&'static str, u64>,
     text: String,
     kept: Vec<String>,
+    cues: Vec<Cue>,
 }
 
+/// An event at which faults and requests are aimed: the fields of a log line.
+#[derive(Default)]
+pub(crate) struct Cue(BTreeMap<&'static str, String>);
+
+impl Cue {
+    /// The step of an account move; none for a deleted replica.
+    pub(crate) fn step(&self) -> Option<&str> {
+        self.0.get("step").map(|step| step.trim_matches('"'))
+    }
+
+    pub(crate) fn number(&self, field: &str) -> u64 {
+        self.0[field].parse().unwrap()
+    }
+}
+
+impl Visit for Cue {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.insert(field.name(), format!("{value:?}"));
+    }
+}
+
+/// Log texts of the events that are cues.
+const CUE_LOGS: [&str; 2] = ["message=account move step committed", "message=replica deleted"];
+
 /// Log texts of rare events, and their names in the counts.
-const RARE_LOGS: [(&str, &str); 4] = [
+const RARE_LOGS: [(&str, &str); 12] = [
     ("snapshot installed", "snapshot installed"),
     ("append waits for blobs", "blob fetched at the gate"),
     ("message content reached a majority", "content sent ahead"),
     ("snapshot transfer started", "snapshot begun"),
+    ("message=account moved", "account moved"),
+    ("message=replica created", "replica created"),
+    ("message=replica deleted", "replica deleted"),
+    ("blob not available on any reachable node", "blob not available"),
+    ("copy of an account differs", "copy differed"),
+    ("unexpected reply to a step of an account move", "step got an unexpected reply"),
+    ("report this bug", "bug logged"),
+    ("replica does not match the layout", "replica did not match the layout"),
 ];
 
 impl Trace {
@@ -74,6 +107,11 @@ impl Trace {
     /// The events as text.
     pub(crate) fn kept(&self) -> Vec<String> {
         std::mem::take(&mut self.0.record.lock().unwrap().kept)
+    }
+
+    /// The cues since the last call.
+    pub(crate) fn cues(&self) -> Vec<Cue> {
+        std::mem::take(&mut self.0.record.lock().unwrap().cues)
     }
 
     /// The hash, and the number of events.
@@ -111,6 +149,11 @@ impl Subscriber for Trace {
         event.record(&mut Fields { text: &mut text, all: self.0.recording != Recording::Ours });
         if let Some((_, name)) = RARE_LOGS.iter().find(|(result, _)| text[from..].contains(result)) {
             *record.counts.entry(name).or_default() += 1;
+        }
+        if CUE_LOGS.iter().any(|message| text[from..].contains(message)) {
+            let mut cue = Cue::default();
+            event.record(&mut cue);
+            record.cues.push(cue);
         }
         record.events += 1;
         match self.0.recording {

@@ -24,7 +24,7 @@ const PING: Duration = Duration::from_millis(600);
 const PING_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The number of sites. Nodes are assigned in turn: three nodes are in a site each, further ones share them.
-const SITES: usize = 3;
+pub(crate) const SITES: usize = 3;
 
 /// Connects to all nodes by their names.
 pub(crate) struct Wires {

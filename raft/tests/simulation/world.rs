@@ -14,19 +14,24 @@ use securanet_raft::Groups;
 
 use crate::{
     ledger::Ledger,
+    moving::{self, Operator},
     support::{Disks, Random},
     trace::Trace,
 };
 
-/// The accounts and their groups.
+/// What happens in a run, besides faults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scenario {
+    /// Each store has each shard, and accounts stay where they are.
+    Fixed,
+    /// Shards are added, and replicas and accounts move: see [`crate::moving`].
+    Moving,
+}
+
+/// The accounts of [`Scenario::Fixed`] and their groups.
 pub(crate) const ACCOUNTS: [(u64, u32); 3] = [(11, 1), (12, 1), (21, 2)];
 /// Groups with accounts and queues.
 pub(crate) const SHARDS: u32 = 2;
-
-/// The group of an account.
-pub(crate) fn group_of(account: u64) -> u32 {
-    ACCOUNTS.iter().find(|(id, _)| *id == account).map_or(1, |(_, group)| *group)
-}
 
 /// An order to a node.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +52,8 @@ pub(crate) enum Order {
 
 pub(crate) struct Shared {
     pub(crate) seed: u64,
+    pub(crate) scenario: Scenario,
+    pub(crate) operator: Mutex<Operator>,
     pub(crate) nodes: usize,
     pub(crate) voters: usize,
     pub(crate) begun: Instant,
@@ -80,19 +87,24 @@ pub(crate) fn disk_takes() -> Duration {
 }
 
 impl Shared {
-    pub(crate) fn new(seed: u64, trace: Trace) -> World {
+    pub(crate) fn new(scenario: Scenario, seed: u64, trace: Trace) -> World {
         DISKS.set(Random::new(seed ^ 0xd15c));
         let mut random = Random::new(seed);
         (0..4).for_each(|_| {
             random.next();
         });
-        let (nodes, voters) = match random.below(10) {
-            0..7 => (3, 3),
-            7..9 => (4, 3),
-            _ => (5, 5),
+        let (nodes, voters) = match (scenario, random.below(10)) {
+            (Scenario::Fixed, 0..7) => (3, 3),
+            (Scenario::Fixed, 7..9) => (4, 3),
+            (Scenario::Fixed, _) => (5, 5),
+            // The last store joins later.
+            (Scenario::Moving, 0..8) => (5, 4),
+            (Scenario::Moving, _) => (6, 5),
         };
         Arc::new(Self {
             seed,
+            scenario,
+            operator: Mutex::default(),
             nodes,
             voters,
             begun: Instant::now(),
@@ -106,6 +118,13 @@ impl Shared {
             workers: Mutex::default(),
             calm: AtomicBool::new(false),
         })
+    }
+
+    pub(crate) fn accounts(&self) -> [u64; 3] {
+        match self.scenario {
+            Scenario::Fixed => ACCOUNTS.map(|(account, _)| account),
+            Scenario::Moving => moving::ACCOUNTS,
+        }
     }
 
     /// Milliseconds since the run began.

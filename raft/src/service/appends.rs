@@ -16,7 +16,7 @@ use securanet_wire::{
     replication::{Append, AppendFrame, AppendReply, ForwardedRequest, LastAppends, Outcome, frame_from_wire, proto},
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, oneshot},
     task::JoinSet,
     time::{Instant, interval_at, sleep_until},
 };
@@ -339,7 +339,9 @@ async fn run(group: Arc<Group>, from: Arc<str>, waiting: mpsc::Receiver<Append>,
         .buffered(ADMITTED_MAX);
     // The first refused append ends the session: those behind it would have no predecessor.
     let requests = admitted.take_while(|admitted| futures::future::ready(admitted.is_some()));
-    let requests = requests.filter_map(futures::future::ready);
+    // openraft reads them in a task of its own. That must end with this one, or it would keep a deleted replica.
+    let (_running, ended) = oneshot::channel::<()>();
+    let requests = requests.filter_map(futures::future::ready).take_until(ended);
     let mut results = pin!(group.raft.stream_append(requests));
     let mut last = None;
     while let Some(result) = results.next().await {

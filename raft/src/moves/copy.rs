@@ -127,8 +127,10 @@ impl<'c> Copier<'c> {
             let mut size = sizes.next().flatten();
             if size.is_none() {
                 // A replica that installed a snapshot may not have fetched it yet.
-                let fetched = self.client.router.read_through(shard, slice::from_ref(&blob.id)).await;
-                fetched.map_err(|error| failed(shard, &error))?;
+                if let Err(error) = self.client.router.read_through(shard, slice::from_ref(&blob.id)).await {
+                    let is_named = self.client.peek(shard, queries::blobs_reachable(vec![blob.id])).await? == [true];
+                    return Err(if is_named { failed(shard, &error) } else { Waiting::Unavailable(shard) });
+                }
                 size = self.sizes(vec![blob.id]).await?.pop().flatten();
             }
             blob.size_bytes = size.ok_or(Waiting::Unavailable(shard))?;

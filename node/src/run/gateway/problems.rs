@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use ipnet::IpNet;
-use securanet_admin::{Backups, GatewayProfile, Node, NodeStatus, ScrubReport};
+use securanet_admin::{Backups, Capacity, GatewayProfile, Node, NodeStatus, ScrubReport};
 use securanet_gateway::{
     mail::signing::SigningKey,
     model::{
@@ -108,6 +108,8 @@ fn published(key: &DkimKey) -> Option<PublishedKey> {
     })
 }
 
+// A method with a default must be forwarded too.
+#[deny(clippy::missing_trait_methods)]
 impl Node for WithGateway {
     fn status(&self) -> BoxFuture<'_, Result<NodeStatus, String>> {
         Box::pin(async {
@@ -137,6 +139,10 @@ impl Node for WithGateway {
 
     fn backups(&self) -> Option<Arc<dyn Backups>> {
         self.node.backups()
+    }
+
+    fn capacity(&self) -> Option<Arc<dyn Capacity>> {
+        self.node.capacity()
     }
 
     fn routes(&self) -> Option<Vec<String>> {

@@ -38,11 +38,12 @@ impl DiskWatch {
     fn read(&self) -> std::io::Result<()> {
         let stat = rustix::fs::statvfs(&self.folder)?;
         self.free_bytes.store(stat.f_bavail.saturating_mul(stat.f_frsize), Ordering::Relaxed);
-        self.size_bytes.store(stat.f_blocks.saturating_mul(stat.f_frsize), Ordering::Relaxed);
+        let usable = usable_blocks(stat.f_blocks, stat.f_bfree, stat.f_bavail);
+        self.size_bytes.store(usable.saturating_mul(stat.f_frsize), Ordering::Relaxed);
         Ok(())
     }
 
-    /// The size of the disk at the last measurement.
+    /// The size of the disk at the last measurement, without the space that is reserved for other users.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.size_bytes.load(Ordering::Relaxed)
     }
@@ -96,5 +97,22 @@ impl DiskWatch {
         } else {
             tracing::error!(free, reserve, "free disk space below reserve: accepting no mail; free some space");
         }
+    }
+}
+
+/// Used and available blocks. As in `df`, those that are reserved for root count neither as used nor as free.
+const fn usable_blocks(all: u64, free: u64, available: u64) -> u64 {
+    all.saturating_sub(free).saturating_add(available)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_blocks_do_not_make_a_disk_full() {
+        // 68 are used and 23 available: `df` shows 75 %, not 91 %.
+        assert_eq!(usable_blocks(252, 184, 23), 91);
+        assert_eq!(usable_blocks(100, 40, 40), 100);
     }
 }

@@ -56,8 +56,15 @@ pub struct StoreView {
 /// The next change of the layout; none if there is nothing to do, or all that is left must wait.
 #[must_use]
 pub fn plan(input: &Input<'_>) -> Option<PlacementCommand> {
+    plan_except(input, &[])
+}
+
+/// Like [`plan`], but passes over these steps. A shard whose step is among them gets no other repair.
+pub(crate) fn plan_except(input: &Input<'_>, failed: &[PlacementCommand]) -> Option<PlacementCommand> {
     let survey = Survey::of(input);
-    let repair = || survey.shards.iter().find_map(|shard| replicas::step(&survey, shard));
-    let open_or_close = || survey.shards.iter().find_map(|shard| shards::change_state(&survey, shard));
-    repair().or_else(open_or_close).or_else(|| shards::add(&survey)).or_else(|| balance::step(&survey))
+    let repairs = survey.shards.iter().filter_map(|shard| replicas::step(&survey, shard));
+    let states = survey.shards.iter().filter_map(|shard| shards::change_state(&survey, shard));
+    let is_new = |step: &PlacementCommand| !failed.contains(step);
+    let first = repairs.chain(states).find(is_new);
+    first.or_else(|| shards::add(&survey).filter(is_new)).or_else(|| balance::step(&survey).filter(is_new))
 }

@@ -324,3 +324,17 @@ fn member_that_its_store_lacks_is_replaced() {
     cluster.settle();
     assert_eq!((cluster.count("c1"), cluster.copied(), cluster.kinds()), (4, GIB, Vec::new()));
 }
+
+#[test]
+fn failed_step_delays_no_other_shard() {
+    let mut cluster = Cluster::new(&["a1", "b1", "c1"], &[GIB, GIB]);
+    cluster.join("a2", 4000 * GIB);
+    cluster.fail("a1");
+    let mut failed = Vec::new();
+    for number in [1, 2] {
+        let step = plan_except(&cluster.input(), &failed).unwrap();
+        assert!(matches!(&step, PlacementCommand::AddReplica { group, .. } if group.get() == number), "{step:?}");
+        failed.push(step);
+    }
+    assert!(matches!(plan_except(&cluster.input(), &failed), Some(PlacementCommand::AddShard { .. })));
+}

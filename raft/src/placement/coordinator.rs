@@ -34,6 +34,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Intervals between requests of reports: while replicas move or a store is silent, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// Failed steps that are remembered: two for each shard.
+const FAILED_MAX: usize = 2048;
 
 /// What a store reports for the placement of replicas.
 #[derive(Clone, Debug)]
@@ -62,6 +64,8 @@ pub struct Coordinator {
     last: Option<(Situation, Instant)>,
     /// The stores that have reported their replicas since this store leads.
     reported: BTreeSet<String>,
+    /// The steps that have failed. They are tried again when no other step is left, so that they delay none.
+    failed: Vec<PlacementCommand>,
     /// The last failure, so that it is logged once.
     failure: Option<String>,
 }
@@ -70,7 +74,7 @@ impl Coordinator {
     /// For the groups of one store.
     #[must_use]
     pub fn new(groups: Groups, surroundings: Arc<dyn Surroundings>) -> Self {
-        Self { groups, surroundings, last: None, reported: BTreeSet::new(), failure: None }
+        Self { groups, surroundings, last: None, reported: BTreeSet::new(), failed: Vec::new(), failure: None }
     }
 
     /// Maintains the layout for as long as it is polled.
@@ -101,6 +105,7 @@ impl Coordinator {
         if !self.groups.is_leader(group) || self.groups.levels().of(group) < Level::PLACEMENTS {
             self.last = None;
             self.reported.clear();
+            self.failed.clear();
             return Ok(false);
         }
         let now = self.situation().await?;
@@ -114,7 +119,11 @@ impl Coordinator {
             _ if has_sites => self.plan(&now).await,
             _ => (None, false),
         };
-        let interval = if is_busy || command.is_some() { BUSY_INTERVAL } else { IDLE_INTERVAL };
+        let has_work = is_busy || command.is_some() || !self.failed.is_empty();
+        let interval = if has_work { BUSY_INTERVAL } else { IDLE_INTERVAL };
+        if command.is_none() || self.failed.len() >= FAILED_MAX {
+            self.failed.clear();
+        }
         let planned = now.known.clone();
         self.last = Some((now, Instant::now() + interval));
         let Some(command) = command else { return Ok(false) };
@@ -123,7 +132,10 @@ impl Coordinator {
         if current != planned || !self.groups.is_leader(group) {
             return Ok(false);
         }
-        directory::commit(&self.groups, command.clone()).await?;
+        if let Err(error) = directory::commit(&self.groups, command.clone()).await {
+            self.failed.push(command);
+            return Err(error);
+        }
         tracing::info!(step = ?command, "layout of shards changed");
         Ok(true)
     }
@@ -166,7 +178,8 @@ impl Coordinator {
         let knows_all_shards =
             !has_unknown_shard(layout, &reports) && awaited().all(|name| self.reported.contains(name));
         let Situation { is_rebalancing, shard_bytes_max, .. } = *now;
-        let step = allocation::plan(&Input { layout, stores: &views, is_rebalancing, shard_bytes_max });
+        let input = Input { layout, stores: &views, is_rebalancing, shard_bytes_max };
+        let step = allocation::plan_except(&input, &self.failed);
         let step = step.filter(|step| knows_all_shards || !matches!(step, PlacementCommand::AddShard { .. }));
         (
             step,

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     client::{Client, Step, unexpected},
     copy::{Copier, Pace, refused},
-    observe,
+    observe, repair,
 };
 
 /// Interval of progress reports to the directory.
@@ -334,7 +334,11 @@ impl Driver {
 
     async fn delete(&self, transfer: Transfer) -> Step<Option<Outgoing>> {
         // First, because nothing in the source would lead to the directory's row afterwards.
-        self.client.directory(DirectoryStep::Finish(self.ticket)).await?;
+        if self.ticket.id == 0 {
+            repair::finish_replaced(&self.client, transfer).await?;
+        } else {
+            self.client.directory(DirectoryStep::Finish(self.ticket)).await?;
+        }
         while self.step(transfer, SourceStep::Delete, "delete").await?.is_some() {}
         Ok(None)
     }

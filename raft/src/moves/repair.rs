@@ -5,7 +5,7 @@
 
 use securanet_model::{
     AccountId, Command, Epoch, GroupId,
-    moves::{Location, Move, MoveCommand, MoveState, Ticket},
+    moves::{DirectoryStep, Location, Move, MoveCommand, MoveState, Ticket, Transfer},
     queries,
 };
 
@@ -59,6 +59,17 @@ fn supersede(shard: GroupId, account: AccountId, location: Location, moves: &[Mo
         return None;
     };
     Some(MoveCommand::Supersede(unknown(last.ticket.source), Epoch::new(location.epoch.get() - 1)))
+}
+
+/// Ends the directory's moves that a repair without a number has replaced. No row of the source names them any more.
+pub(super) async fn finish_replaced(client: &Client, repair: Transfer) -> Step<()> {
+    for row in own_moves(client).await? {
+        let is_earlier = matches!(row.state, MoveState::Moved(epoch) if epoch <= repair.epoch);
+        if is_earlier && row.ticket.account == repair.ticket.account && row.ticket.source == client.shard {
+            client.directory(DirectoryStep::Finish(row.ticket)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The directory's moves out of this shard and into it.

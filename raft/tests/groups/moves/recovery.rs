@@ -111,3 +111,18 @@ async fn queued_mail_that_waits_for_an_account_does_not_delay_other_accounts() {
     until(&groups, target, queries::totals(), |totals| totals.messages == 11).await;
     groups.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn move_that_a_repair_has_replaced_leaves_the_list() {
+    let (groups, [first, second, third]) = with_ann().await;
+    groups.set_move_conditions(Arc::new(Conditions { has_room: false }));
+    groups.set_move_retention(Duration::ZERO);
+    request(&groups, 3, second).await;
+    update(&groups, 4, ticket(1, first, second), 1).await;
+    arrive(&groups, third, 5, 2).await;
+    update(&groups, 6, ticket(2, second, third), 2).await;
+    until(&groups, 0, queries::moves(0), |moves| moves.len() == 1).await;
+    commit(&groups, first, 7, vec![MoveCommand::Doubt]).await;
+    until(&groups, 0, queries::moves(0), |moves| moves.is_empty()).await;
+    groups.shutdown().await.unwrap();
+}

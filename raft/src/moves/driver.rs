@@ -28,20 +28,27 @@ const CAUGHT_UP_BYTES: u64 = 64 << 10;
 const LAST_PAGES_MAX: u32 = 8;
 /// Time for the last changes. The rest of the limit is for Release or Thaw.
 const FROZEN_COPY: Duration = Duration::from_millis(FROZEN_MILLIS_MAX - 1000);
+/// Pause before Thaw is repeated.
+const THAW_PAUSE: Duration = Duration::from_millis(100);
 
 /// One move while a task works on it.
 pub(super) struct Driver {
     client: Client,
     ticket: Ticket,
     progress: Progress,
+    /// The attempt for which the account may be frozen.
+    frozen: Option<Transfer>,
 }
 
 impl Driver {
     /// Continues a move, or begins it if the source has none yet. Returns whether it got to its end or to retention.
     pub(super) async fn run(client: Client, ticket: Ticket, outgoing: Option<Outgoing>) -> bool {
-        let mut driver = Self { client, ticket, progress: Progress::default() };
+        let mut driver = Self { client, ticket, progress: Progress::default(), frozen: None };
         let waiting = driver.drive(outgoing).await.err();
         let is_done = waiting.is_none();
+        if !is_done {
+            driver.end_freeze().await;
+        }
         let backs_off = matches!(waiting, Some(Waiting::TooSlow | Waiting::Unexpected(_)));
         driver.report(waiting).await;
         if backs_off {
@@ -53,6 +60,8 @@ impl Driver {
 
     async fn drive(&mut self, outgoing: Option<Outgoing>) -> Step<()> {
         let mut next = match outgoing {
+            // A new leader may not have applied Freeze yet, and copying waits for the directory and the target.
+            Some(outgoing) if outgoing.phase == Phase::Copying => self.outgoing().await?,
             Some(outgoing) => Some(outgoing),
             None => self.begin().await?,
         };
@@ -62,7 +71,7 @@ impl Driver {
             next = match outgoing.phase {
                 Phase::Copying => self.copy(&outgoing).await?,
                 // An earlier leader froze it, and its time may be used up.
-                Phase::Frozen => self.step(transfer, SourceStep::Thaw, "thaw").await?,
+                Phase::Frozen => self.thaw(transfer).await?,
                 Phase::Aborted | Phase::InDoubt => self.discard(transfer, outgoing.phase).await?,
                 Phase::Released => self.hand_over(&outgoing).await?,
                 Phase::Retained(index) => self.expire(&outgoing, index).await?,
@@ -70,6 +79,22 @@ impl Driver {
             };
         }
         Ok(())
+    }
+
+    async fn thaw(&mut self, transfer: Transfer) -> Step<Option<Outgoing>> {
+        self.frozen = Some(transfer);
+        let outgoing = self.step(transfer, SourceStep::Thaw, "thaw").await?;
+        self.frozen = None;
+        Ok(outgoing)
+    }
+
+    /// After a failure, thaws the account before anything waits for another group. The source ignores the step unless
+    /// the account is frozen. The task ends when this store no longer leads.
+    async fn end_freeze(&self) {
+        let Some(transfer) = self.frozen else { return };
+        while matches!(self.client.source(transfer, SourceStep::Thaw).await, Err(Waiting::Unavailable(_))) {
+            sleep(THAW_PAUSE).await;
+        }
     }
 
     /// Commits a step in the source, and returns the move after it.
@@ -158,6 +183,8 @@ impl Driver {
             return self.step(transfer, SourceStep::Abort, "abort").await;
         }
         observe::reach("caught-up").await;
+        // Before the step: it may be committed although it fails.
+        self.frozen = Some(transfer);
         self.step(transfer, SourceStep::Freeze, "freeze").await?;
         let frozen = async {
             while !copier.next(Pace::Urgent).await?.is_last {}
@@ -165,7 +192,7 @@ impl Driver {
         };
         let copied = timeout(FROZEN_COPY, frozen).await;
         if let Err(waiting) = copied.unwrap_or(Err(Waiting::TooSlow)) {
-            self.step(transfer, SourceStep::Thaw, "thaw").await?;
+            self.thaw(transfer).await?;
             return Err(waiting);
         }
         self.release(transfer, copier.position).await

@@ -14,7 +14,7 @@ use securanet_wire::enrolment::{
     REPORT_BYTES_MAX,
     proto::{self, InventoryReply, InventoryRequest, membership_client::MembershipClient},
 };
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 use tonic::Code;
 
 use super::call::cause;
@@ -24,6 +24,8 @@ use crate::{status::survey::Survey, store::disk::DiskWatch};
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The size of the databases is measured at most this often.
 const MEASURE_AGAIN: Duration = Duration::from_secs(1);
+/// Reports in progress, each on a thread that may block; more are refused.
+const READS_MAX: usize = 32;
 
 /// The reports by store, or why a store gave none.
 pub(crate) type Inventories = BTreeMap<String, Result<StoreReport, String>>;
@@ -34,6 +36,7 @@ pub(crate) struct LocalInventory {
     stores: Stores,
     disk: Arc<DiskWatch>,
     capacity_bytes: Option<u64>,
+    reads: Arc<Semaphore>,
     used_bytes: Mutex<Option<(Instant, u64)>>,
     /// The last count, and the groups that this store had then.
     unreferenced_blobs: Mutex<Option<(u64, BTreeSet<GroupId>)>>,
@@ -53,6 +56,7 @@ impl LocalInventory {
             stores,
             disk,
             capacity_bytes,
+            reads: Arc::new(Semaphore::new(READS_MAX)),
             used_bytes: Mutex::default(),
             unreferenced_blobs: Mutex::default(),
         })
@@ -73,7 +77,7 @@ impl LocalInventory {
     /// The report. Its list of replicas is always current, because the allocator acts on it.
     pub(crate) async fn report(self: &Arc<Self>) -> Result<StoreReport, String> {
         let own = self.clone();
-        let inventory = tokio::task::spawn_blocking(move || own.read()).await.map_err(|error| error.to_string())??;
+        let inventory = read_within(&self.reads, move || own.read()).await?;
         Ok(StoreReport { inventory, links: self.groups.links() })
     }
 
@@ -99,6 +103,19 @@ impl LocalInventory {
         *known = Some((Instant::now(), bytes));
         Ok(bytes)
     }
+}
+
+/// The permit stays with the thread, which goes on when the caller stops waiting.
+async fn read_within(
+    reads: &Arc<Semaphore>,
+    read: impl FnOnce() -> Result<Inventory, String> + Send + 'static,
+) -> Result<Inventory, String> {
+    let permit = reads.clone().try_acquire_owned().map_err(|_| "it is busy with other reports: retry".to_owned())?;
+    let reading = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        read()
+    });
+    reading.await.map_err(|error| error.to_string())?
 }
 
 /// On a store: the reports of these stores, which may include itself.
@@ -157,6 +174,18 @@ fn from_wire(reply: InventoryReply) -> Result<StoreReport, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn abandoned_read_counts_for_the_limit_until_it_ends() {
+        let reads = Arc::new(Semaphore::new(1));
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let slow = move || finished.recv().map(|()| Inventory::default()).map_err(|error| error.to_string());
+        assert!(futures::FutureExt::now_or_never(read_within(&reads, slow)).is_none());
+        assert!(read_within(&reads, || Ok(Inventory::default())).await.unwrap_err().contains("busy"));
+        finish.send(()).unwrap();
+        drop(reads.acquire().await.unwrap());
+        assert!(read_within(&reads, || Ok(Inventory::default())).await.is_ok());
+    }
 
     #[test]
     fn report_survives_the_wire_and_a_damaged_one_is_refused() {

@@ -4,7 +4,7 @@ mod appends;
 mod blobs;
 mod snapshots;
 
-use std::{pin::Pin, sync::Arc};
+use std::{collections::BTreeSet, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt, stream};
 use securanet_model::{GroupId, StoreError};
@@ -181,12 +181,17 @@ impl Replication for ReplicationService {
     }
 
     async fn state(&self, request: Request<proto::ReplicaRequest>) -> Result<Response<proto::StateReply>, Status> {
+        let wants_members = request.get_ref().wants_members;
         let ask = replica_from_wire(request.into_inner()).map_err(|error| wrong(&error))?;
         let group = self.group(ask.group, ask.target);
+        let members = match &group {
+            Ok(group) if wants_members => group.serve(group.committed_members()).await.unwrap_or_default(),
+            Ok(_) | Err(_) => BTreeSet::new(),
+        };
         // A leader requests the state before a transfer, during which it would accept no writes.
         let group = group.and_then(|group| if group.is_retired() { Err(STOPPING.to_owned()) } else { Ok(group) });
         let state = group.map(|group| ReplicaState { is_missing_blobs: group.replica.is_missing_blobs() });
-        Ok(Response::new(state_outcome_to_wire(state)))
+        Ok(Response::new(proto::StateReply { members: members.into_iter().collect(), ..state_outcome_to_wire(state) }))
     }
 
     async fn read_index(

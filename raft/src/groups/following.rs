@@ -1,7 +1,8 @@
 //! Follows the layout in this store's replica of the directory group: updates the routes, creates and deletes replicas.
 //!
-//! A replica with data is deleted only when the layout names it as removed: the directory may be behind, or may have
-//! been recovered. A member is never created empty, because it would vote without its log.
+//! A replica with data is deleted only when the layout names it as removed, or when it is not listed and its shard's
+//! leader confirms a membership without it: the directory may be behind, or may have been recovered. A member is never
+//! created empty, because it would vote without its log.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +14,7 @@ use futures::future::join_all;
 use securanet_model::{
     Command, Execute, Freshness, GroupId, ReplicaId, Reply, RequestId, StoreError,
     directory::{DirectoryCommand, DirectoryReply},
-    placement::{Layout, PlacementCommand, PlacementName, ReplicaState, Shard, ShardReplica},
+    placement::{Layout, PlacementCommand, PlacementName, RESTORED_REPLICA, ReplicaState, Shard, ShardReplica},
 };
 use tokio::{sync::watch, time::timeout};
 
@@ -24,6 +25,8 @@ use crate::{group::Group, router::Router, runtime};
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for the commit of a step.
 const COMMIT_MILLIS: u64 = 10_000;
+/// Time for a leader to confirm its members.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Groups {
     /// The layout in this store's replica of the directory group, which may be behind. None until the cluster is
@@ -66,6 +69,11 @@ pub(super) async fn follow(inner: Weak<Inner>, router: Arc<Router>, mut draining
             if super::until_draining(draining.clone(), round.commit(&router)).await.is_none() {
                 return;
             }
+            for (group, replica) in std::mem::take(&mut round.dropped) {
+                let Some(strong) = inner.upgrade() else { return };
+                tracing::info!(%group, %replica, "replica is neither listed nor a member of its shard, deleting it");
+                round.problems.extend(strong.delete(group, replica.get()).await.err().map(|error| error.to_string()));
+            }
             for why in round.problems.difference(&reported) {
                 tracing::warn!(why, "replica does not match the layout, retrying");
             }
@@ -84,6 +92,8 @@ pub(super) async fn follow(inner: Weak<Inner>, router: Arc<Router>, mut draining
 struct Round {
     deleted: Vec<(GroupId, ReplicaId)>,
     unlisted: Vec<(GroupId, PlacementName)>,
+    /// The unlisted replicas that their shards have dropped.
+    dropped: Vec<(GroupId, ReplicaId)>,
     problems: BTreeSet<String>,
 }
 
@@ -98,7 +108,12 @@ impl Round {
         for (group, placement) in &self.unlisted {
             registering.push(register(router, *group, placement.clone()));
         }
-        self.problems.extend(join_all(registering).await.into_iter().filter_map(Result::err));
+        for outcome in join_all(registering).await {
+            match outcome {
+                Ok(dropped) => self.dropped.extend(dropped),
+                Err(why) => drop(self.problems.insert(why)),
+            }
+        }
     }
 }
 
@@ -173,17 +188,22 @@ fn is_unused(group: &Group) -> bool {
     !group.log().has_voted() && group.log().ends().last.is_none() && group.replica.applied().is_none()
 }
 
-/// Lists a replica again that a recovery of the directory has lost.
+/// Lists a replica again that a recovery of the directory has lost. Returns it instead if its shard has dropped it.
 ///
 /// A replica that was removed while its store was away still finds itself in its own membership. So the current
 /// directory must lack it, and after that the shard's current membership must have it.
-async fn register(router: &Router, id: GroupId, placement: PlacementName) -> Result<(), String> {
+async fn register(
+    router: &Router,
+    id: GroupId,
+    placement: PlacementName,
+) -> Result<Option<(GroupId, ReplicaId)>, String> {
     let group = router.group(id).map_err(|error| error.to_string())?;
     let replica = ReplicaId::new(group.replica_id());
     let unlisted = |why: &str| format!("replica {replica} of group {id} is not listed, and stays on the disk: {why}");
     let layout = router.current_layout().await.map_err(|error| unlisted(&error.to_string()))?;
-    if layout.is_none_or(|layout| is_listed(&layout, &group)) {
-        return Ok(());
+    let Some(layout) = layout.filter(|layout| !is_listed(layout, &group)) else { return Ok(None) };
+    if is_dropped(router, &layout, &group).await {
+        return Ok(Some((id, replica)));
     }
     let is_current = group.serve(group.catch_up(Freshness::Now)).await.is_ok();
     if !is_current || !group.replica.position().membership.nodes().any(|(member, _)| *member == replica.get()) {
@@ -191,7 +211,24 @@ async fn register(router: &Router, id: GroupId, placement: PlacementName) -> Res
     }
     let node = router.network.node().parse().map_err(|_| unlisted("the node's name is not valid"))?;
     drop(group);
-    commit(router, PlacementCommand::Register { group: id, placement, node, replica }).await
+    commit(router, PlacementCommand::Register { group: id, placement, node, replica }).await.map(|()| None)
+}
+
+/// Whether the leader of the listed replicas confirms a membership without this one.
+///
+/// That membership must share a replica with this one's own. Otherwise it may be that of another shard with the same
+/// number, after a recovery or a second restore, and this replica may have the only copy of its mail.
+async fn is_dropped(router: &Router, layout: &Layout, group: &Group) -> bool {
+    let Some(shard) = layout.shard(group.id()) else { return false };
+    let mut asking = Vec::new();
+    for listed in shard.listed() {
+        let members = router.network.confirmed_members(listed.node.as_str(), shard.group, listed.id.get());
+        asking.push(timeout(CONFIRM_TIMEOUT, members));
+    }
+    let Some(members) = join_all(asking).await.into_iter().flatten().flatten().next() else { return false };
+    let own = group.members();
+    let is_shared = |member: &u64| *member != RESTORED_REPLICA.get() && own.contains_key(member);
+    !members.contains(&group.replica_id()) && members.iter().any(is_shared)
 }
 
 async fn commit(router: &Router, command: PlacementCommand) -> Result<(), String> {

@@ -1,7 +1,9 @@
 //! Calls to stores with which this one may share no shard.
 
 use securanet_model::{BlobId, Freshness, GroupId, Query, StoreError, level::Level};
-use securanet_wire::replication::{claim_to_wire, fetcher_from_wire, relayed_answer_from_wire, relayed_query_to_wire};
+use securanet_wire::replication::{
+    claim_to_wire, fetcher_from_wire, proto, relayed_answer_from_wire, relayed_query_to_wire,
+};
 use tonic::Code;
 
 use super::{Network, PeerClass, cause};
@@ -27,6 +29,14 @@ impl Network {
     pub(crate) async fn is_alive(&self, node: &str) -> bool {
         let Ok(mut client) = self.client(node, PeerClass::Votes) else { return false };
         client.state(self.ask(GroupId::DIRECTORY, 0)).await.is_ok()
+    }
+
+    /// The committed members of a group; none unless this replica leads it.
+    pub(crate) async fn confirmed_members(&self, node: &str, group: GroupId, target: u64) -> Option<Vec<u64>> {
+        let mut client = self.client(node, PeerClass::Votes).ok()?;
+        let request = proto::ReplicaRequest { wants_members: true, ..self.ask(group, target) };
+        let members = client.state(request).await.ok()?.into_inner().members;
+        members.contains(&target).then_some(members)
     }
 
     /// The store that fetches a blob for this site, as its coordinator says; none if that is of an older release.

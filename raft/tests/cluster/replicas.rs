@@ -180,6 +180,26 @@ async fn member_that_the_layout_lacks_is_registered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unlisted_replica_that_its_shard_has_dropped_is_deleted() {
+    let mut placed = Placed::start(&[0, 1, 2]).await;
+    let group = placed.add_shard().await;
+    let replica = placed.add_replica(group, 1).await;
+    placed.change(PlacementCommand::Advance { group, replica, state: ReplicaState::Leaving }).await;
+    placed.groups(0).remove_replica(group, replica).await.unwrap();
+    // In one entry, so that its store never sees it as removed.
+    let steps = [
+        PlacementCommand::Advance { group, replica, state: ReplicaState::Removed },
+        PlacementCommand::Forget { group, replica },
+    ];
+    let steps = steps.map(|step| Command::Directory(DirectoryCommand::Placement(step)));
+    let replies = placed.cluster.execute(execute(0, 2000, steps.to_vec())).await;
+    assert!(replies.iter().all(|reply| !reply.is_refusal()), "{replies:?}");
+    let is_gone = || !placed.groups(1).has(group) && placed.listed(group, 1).is_none();
+    placed.cluster.until("the replica is deleted", |_| is_gone()).await;
+    assert_ne!(placed.add_replica(group, 1).await, replica);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blob_for_four_shards_on_two_stores_of_a_site_crosses_its_link_once() {
     const SIZE: usize = 2_000_000;
     const BLOBS: u64 = 4;

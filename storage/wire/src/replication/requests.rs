@@ -108,6 +108,7 @@ pub fn replica_to_wire(request: &ReplicaRequest) -> proto::ReplicaRequest {
         hello: Some(hello_to_wire(&request.node)),
         group: request.group.get(),
         target: request.target,
+        wants_members: false,
         padding: prost::bytes::Bytes::new(),
     }
 }
@@ -132,7 +133,7 @@ pub fn state_outcome_to_wire(outcome: Result<ReplicaState, String>) -> proto::St
         Ok(ReplicaState { is_missing_blobs }) => Wire::State(proto::ReplicaState { is_missing_blobs }),
         Err(why) => Wire::Refused(reason(why)),
     };
-    proto::StateReply { outcome: Some(outcome) }
+    proto::StateReply { outcome: Some(outcome), members: Vec::new() }
 }
 
 /// Decodes a replica's state.

@@ -83,6 +83,19 @@ impl Groups {
     pub fn has(&self, group: GroupId) -> bool {
         self.0.router.group(group).is_ok()
     }
+
+    /// Whether this store has ever deleted a replica. May block on the disk.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn has_deleted_replica(&self) -> Result<bool, RaftError> {
+        for group in (1..=SHARDS_MAX).map(GroupId::new) {
+            if self.0.log.had_replica_of(group)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 impl Inner {

@@ -91,7 +91,7 @@ impl LogStore {
         Ok(Some(Identity { group, replica, marker, is_deleted: self.has_tombstone(group, replica)? }))
     }
 
-    fn had_replica_of(&self, group: GroupId) -> Result<bool, RaftError> {
+    pub(crate) fn had_replica_of(&self, group: GroupId) -> Result<bool, RaftError> {
         Ok(!self.kv.scan(&format::tombstone_range(group), Direction::Forward, 1)?.is_empty())
     }
 

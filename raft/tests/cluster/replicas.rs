@@ -144,6 +144,7 @@ async fn store_serves_a_shard_before_it_has_a_replica_and_after_it_has_deleted_i
     placed.change(PlacementCommand::Advance { group, replica, state: ReplicaState::Removed }).await;
     placed.cluster.until("the replica is forgotten", |_| placed.listed(group, 1).is_none()).await;
     assert!(!placed.groups(1).has(group));
+    assert_eq!([0, 1].map(|node| placed.groups(node).has_deleted_replica().unwrap()), [false, true]);
     assert_eq!(placed.groups(1).reachable(&blobs), Ok(vec![false, false]));
     assert_eq!(inbox_numbers(placed.groups(1), id, 7).await, [1, 2]);
     assert_ne!(placed.add_replica(group, 1).await, replica);

@@ -1,6 +1,7 @@
 //! Schedules the garbage collection of blobs, and counts those that it has not deleted yet.
 //!
 //! Passes run slowly in the background. After a replica is deleted, a fast one starts at once, and the files are compacted.
+//! A store that has ever deleted one also begins with a fast pass: a restart may have interrupted the last one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -68,6 +69,11 @@ impl BlobMaintenance {
 impl Collection {
     /// Returns only if a step panics.
     async fn run(&mut self) -> Result<(), JoinError> {
+        let groups = self.maintenance.references.groups.clone();
+        // A fast pass also reports a disk that cannot be read.
+        if spawn_blocking(move || groups.has_deleted_replica().unwrap_or(true)).await? {
+            self.note_lost_replica();
+        }
         loop {
             let is_fast = std::mem::take(&mut self.has_lost_replica);
             let is_after_grace = self.grace_end.take_if(|end| *end <= Instant::now()).is_some();
@@ -95,10 +101,14 @@ impl Collection {
         if !self.groups.is_subset(&now) {
             // Its log refers to blobs until the deletion is complete.
             groups.until_replica_changed().await;
-            self.has_lost_replica = true;
-            self.grace_end = Some(Instant::now() + Duration::from_millis(GRACE_MILLIS));
+            self.note_lost_replica();
         }
         self.groups = now;
+    }
+
+    fn note_lost_replica(&mut self) {
+        self.has_lost_replica = true;
+        self.grace_end = Some(Instant::now() + Duration::from_millis(GRACE_MILLIS));
     }
 
     /// Runs one pass; false if a slow one ended early for a fast one.

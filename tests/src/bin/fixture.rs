@@ -82,6 +82,7 @@ fn data_directory(folder: &Path) -> anyhow::Result<()> {
     mail(&server)?;
     contacts_and_protection(&server)?;
     source(&server)?;
+    move_account(&server)?;
     // Flushed data is in tables; what is written from here on is only in the log.
     server.terminate()?;
     server.restart()?;
@@ -191,6 +192,16 @@ fn source(server: &Server) -> anyhow::Result<()> {
     imap.line()?;
     imap.imap_ok(&format!("LOGIN reader1@lib.example {WINDOWS_PASSWORD}"))?;
     wait("its users have cards", || Ok(server.command("contact list")?.contains("reader1@lib.example")))
+}
+
+/// A stored layout, and an account that has moved: one shard has imported its rows, and another one retains them.
+fn move_account(server: &Server) -> anyhow::Result<()> {
+    wait("the layout is stored", || Ok(server.log().contains("layout of shards changed")))?;
+    let ann = address("ann");
+    // The account may be there already.
+    server.try_cli(&["account", "move", &ann, "--to-shard", "1", "--wait", "--yes"], "")?;
+    server.command(&format!("account move {ann} --to-shard 2 --wait --yes"))?;
+    wait("the account has moved", || Ok(server.log().contains("account moved")))
 }
 
 fn later(server: &Server) -> anyhow::Result<()> {

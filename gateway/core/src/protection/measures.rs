@@ -147,7 +147,7 @@ async fn shards(client: &StoreClient, account: &Account) -> Result<Vec<GroupId>,
     Ok([account.group].into_iter().chain(others).collect())
 }
 
-async fn hold_new_mail_in(
+pub(super) async fn hold_new_mail_in(
     client: &StoreClient,
     shard: GroupId,
     account: &Account,
@@ -163,7 +163,7 @@ async fn hold_new_mail_in(
     if commands.is_empty() { Ok(()) } else { client.execute(shard, commands).await.map(drop) }
 }
 
-async fn operate_in(
+pub(super) async fn operate_in(
     client: &StoreClient,
     shard: GroupId,
     account: &Account,

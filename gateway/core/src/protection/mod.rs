@@ -9,6 +9,7 @@ mod counters;
 mod hidden_clients;
 mod logins;
 pub mod measures;
+mod new_shards;
 mod queries;
 mod records;
 mod settings;
@@ -92,7 +93,7 @@ impl Protection {
 
     /// Exchanges counters, examines accounts, and stores records; never returns.
     pub async fn run(&self) {
-        tokio::join!(self.share(), self.examine(), self.recorder.run(&self.client));
+        tokio::join!(self.share(), self.examine(), self.recorder.run(&self.client), new_shards::follow(&self.client));
     }
 
     /// The current policies and domains; the last known ones while the directory does not respond.

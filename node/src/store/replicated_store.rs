@@ -19,7 +19,7 @@ use securanet_gateway::{
     listener::connection::Shutdown,
     model::{
         Answer, Command, EmailId, Execute, Freshness, GroupId, Query, Reply, SiteName, StoreError, TenantId,
-        account::{AccountAnswer, AccountQuery, AccountRef, MessageContent},
+        account::{AccountAnswer, AccountQuery, AccountRef, AccountRefusal, MessageContent},
         content::{HeaderChange, Ingested, Sealed},
         deleted::DeletedAnswer,
         delivery::DeliverTo,
@@ -164,6 +164,15 @@ impl ReplicatedStore {
     }
 }
 
+/// The message of a removed account does not exist. That of a moved one does, and must not be reported as expunged.
+fn found<T>(answer: Result<Option<T>, AccountRefusal>) -> Result<Option<T>, StoreError> {
+    match answer {
+        Ok(content) => Ok(content),
+        Err(AccountRefusal::WrongEpoch(_)) => Err(StoreError::account_moved()),
+        Err(_) => Ok(None),
+    }
+}
+
 /// The error for a gateway. If the disk has lost writes, the process aborts instead.
 fn store_error(error: BlobError) -> StoreError {
     if error.is_fatal() {
@@ -299,9 +308,7 @@ impl Store for ReplicatedStore {
     ) -> BoxFuture<'_, Result<Box<dyn Content>, StoreError>> {
         Box::pin(async move {
             let TypedQuery { query, unpack } = queries::content(email);
-            // The store refuses the query if the account does not exist; then the message does not either.
-            let content =
-                self.find(group, Query::Account(account, query), |answer| Ok(unpack(answer)?.ok().flatten())).await?;
+            let content = self.find(group, Query::Account(account, query), |answer| found(unpack(answer)?)).await?;
             self.open_content(group, *content).await
         })
     }
@@ -385,5 +392,18 @@ impl Content for Open {
             let reader = self.0.clone();
             blocking(move || reader.read(range)).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use securanet_gateway::model::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn message_of_a_moved_account_is_not_missing() {
+        assert!(found::<()>(Err(AccountRefusal::WrongEpoch(Epoch::new(2)))).unwrap_err().is_account_moved());
+        assert!(found::<()>(Err(AccountRefusal::NoAccount)).unwrap().is_none());
     }
 }

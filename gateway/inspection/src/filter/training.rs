@@ -9,7 +9,10 @@ use securanet_gateway::{
         Freshness, GroupId, StoreError, queries,
         screening::{ScreeningCommand, ScreeningReply, Training},
     },
-    store::{Content, client::StoreClient},
+    store::{
+        Content,
+        client::{AccountLocation, StoreClient},
+    },
 };
 use tokio::time::{sleep, timeout};
 
@@ -74,7 +77,13 @@ async fn train(
     let Some(account) = client.read_nearby(queries::account_by_id(job.account.id)).await? else {
         return Ok(());
     };
-    let content: Box<dyn Content> = match client.store().open(group, job.account, job.email).await {
+    // A job stays in its shard when the account moves.
+    let place = if account.epoch > job.account.epoch {
+        AccountLocation::of(&account)
+    } else {
+        AccountLocation { group, account: job.account }
+    };
+    let content: Box<dyn Content> = match client.store().open(place.group, place.account, job.email).await {
         Err(StoreError::NotFound) => return Ok(()),
         opened => opened?,
     };

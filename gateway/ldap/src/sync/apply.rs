@@ -13,6 +13,7 @@ use securanet_gateway::{
         directory::{DirectoryReply, Quota},
         level::Level,
         outbound::WorkerId,
+        placement::{DistinguishedName, SourceRule},
         policy::Scope,
         queries, record,
         source::{
@@ -173,7 +174,10 @@ impl Run<'_> {
         if self.store.store().level(GroupId::DIRECTORY) < Level::PLACEMENTS {
             return Ok(());
         }
-        let has_rules = self.store.read(queries::source_rules()).await?.iter().any(|rule| rule.source == *name);
+        let mut rules = self.store.read(queries::source_rules()).await?;
+        rules.retain(|rule| rule.source == *name);
+        let has_rules = !rules.is_empty();
+        report.notes.extend(self.unmatched(&rules, plan));
         let mut stored = BTreeMap::<EntryId, String>::new();
         loop {
             let after = stored.keys().next_back().cloned();
@@ -193,6 +197,27 @@ impl Run<'_> {
         // Names that are no longer updated would mislead a later rule.
         changes.extend(stored.keys().map(|id| locate(id, None)));
         self.write(changes, report).await.map(drop)
+    }
+
+    /// A note for each rule without users: after a typing error or a renamed unit, accounts would be placed elsewhere.
+    fn unmatched(&self, rules: &[SourceRule], plan: &Plan) -> Vec<String> {
+        let parse = |text: &str| DistinguishedName::parse(text).ok();
+        let mut open: BTreeMap<String, &SourceRule> =
+            rules.iter().filter_map(|rule| Some((parse(&rule.under)?.canonical(), rule))).collect();
+        for (id, _) in plan.values.iter().filter(|(_, values)| matches!(values.kind, EntryKind::User(_))) {
+            if open.is_empty() {
+                break;
+            }
+            if let Some(name) = self.mirror.get(id).and_then(|entry| parse(entry.dn.for_server())) {
+                for above in name.upwards() {
+                    open.remove(&above);
+                }
+            }
+        }
+        let note = |rule: &SourceRule| {
+            format!("the rule for placement {} matches no user: none is under {}", rule.placement, rule.under)
+        };
+        open.into_values().map(note).collect()
     }
 
     /// Returns whether anything was written. Afterwards the plan has the values that the directory has.

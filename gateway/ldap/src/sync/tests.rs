@@ -12,6 +12,7 @@ use securanet_gateway::{
         account::{AccountAnswer, AccountQuery},
         directory::{Account, DirectoryCommand, DirectoryReply, List, Quota},
         outbound::WorkerId,
+        placement::{PlacementCommand, PlacementName},
         policy::Scope,
         sending::SenderPermission,
         source::*,
@@ -263,4 +264,19 @@ async fn mirror_follows_renames_and_reads_all_when_in_doubt() {
     assert_eq!(company.mirror.merge(&id("boss"), vec![boss]), Update::Changed);
     company.sync().await;
     assert_eq!(company.resolve("team").await, "boss");
+}
+
+#[tokio::test]
+async fn placement_rule_that_matches_no_user_is_a_note() {
+    let mut company = Company::new(0).await;
+    company.put(r"CN=Lee\, Eva,OU=Europe,DC=c", "objectClass: user|sAMAccountName: eva|mail: eva@");
+    company.sync().await;
+    for under in ["ou=europe, dc=c", "OU=Europa,DC=c"] {
+        let (source, placement) = (company.source.name.clone(), Some(PlacementName::default()));
+        let rule = PlacementCommand::SetSourceRule { source, under: under.to_owned(), placement };
+        company.change(DirectoryCommand::Placement(rule)).await.unwrap();
+    }
+    let mut notes = company.run(None, false).await.notes;
+    notes.retain(|note| note.contains("placement"));
+    assert_eq!(notes, ["the rule for placement default matches no user: none is under OU=Europa,DC=c"]);
 }

@@ -29,7 +29,7 @@ use securanet_gateway::{
     },
     model::{
         Address, GroupId, LiteralAddress, RecipientAddress, ReversePath, StoreError, TenantId,
-        account::{AccountRef, QuotaUsage},
+        account::{AccountRef, AccountRefusal, QuotaUsage},
         directory::{Destinations, DirectoryQuery, Domain, ForwardingTarget, LocalRecipient, Resolution},
         limits,
         outbound::Notify,
@@ -387,10 +387,29 @@ impl Recipients {
         } else {
             self.store.read_account_nearby(place, queries::quota()).await?
         };
-        usage.map_err(|refusal| {
-            self.cache.invalidate();
-            StoreError::Unavailable(format!("account {}: {refusal}", account.account))
-        })
+        match usage {
+            Ok(usage) => Ok(usage),
+            // Idle sessions must stay small.
+            Err(refusal) => Box::pin(self.usage_after_refusal(account, refusal)).await,
+        }
+    }
+
+    /// The resolution is outdated. If the account has moved, its old shard passes the message on, so only the usage
+    /// must be read in the new one.
+    async fn usage_after_refusal(
+        &self,
+        account: &LocalRecipient,
+        refusal: AccountRefusal,
+    ) -> Result<QuotaUsage, StoreError> {
+        self.cache.invalidate();
+        let refused = |why: AccountRefusal| StoreError::Unavailable(format!("account {}: {why}", account.account));
+        if matches!(refusal, AccountRefusal::WrongEpoch(_))
+            && let Some(moved) = self.store.read(queries::account_by_id(account.account)).await?
+            && moved.group != account.group
+        {
+            return self.store.read_account(AccountLocation::of(&moved), queries::quota()).await?.map_err(refused);
+        }
+        Err(refused(refusal))
     }
 
     /// The reply for a message to a full account.

@@ -104,6 +104,14 @@ async fn suspension_ends_session_within_a_second_without_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rfc_3206_move_ends_session_without_the_code_auth() {
+    let store = two_messages();
+    let mut client = Server::new(&store).log_in().await;
+    store.move_account();
+    client.talk("S: -ERR [SYS/TEMP] Account was moved*\nS: (closed)").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn unauthenticated_client_is_disconnected_after_three_minutes() {
     let mut client = Server::new(&two_messages()).connect();
     client.talk("S: +OK *").await;

@@ -101,6 +101,10 @@ impl Maildrop {
         self.set_status(&self.account, AccountStatus::Suspended);
     }
 
+    pub(crate) fn move_account(&self) {
+        self.announce_move(self.account.id);
+    }
+
     /// Removes a message from INBOX, as an IMAP session would.
     pub(crate) fn expunge(&self, uid: u32) {
         let uids = UidSet::from_uids([Uid::new(uid)]);

@@ -189,7 +189,7 @@ impl Conversation {
             }
             tokio::select! {
                 biased;
-                () = ended(self.login.as_ref()) => return Err(self.close_with(&revoked()).await),
+                () = ended(self.login.as_ref()) => return Err(self.close_with(&revoked(self.login.as_ref())).await),
                 line = self.io.line(bytes_max, patience) => break line,
                 () = &mut self.draining => {}
                 never = pause_filters(state) => match never {},
@@ -477,6 +477,10 @@ async fn ended(login: Option<&Login>) {
 }
 
 /// The reply after the account or its credentials changed.
-pub(super) fn revoked() -> Reply {
+pub(super) fn revoked(login: Option<&Login>) -> Reply {
+    // Mail programs show this text, and the password is still valid.
+    if login.is_some_and(Login::has_moved) {
+        return Reply::new(421, (3, 2), "Account was moved, try again");
+    }
     Reply::new(421, (7, 0), "Account or credentials changed, authenticate again")
 }

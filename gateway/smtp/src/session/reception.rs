@@ -288,7 +288,9 @@ impl Conversation {
         let commit = Commit::new(&smtp, &id);
         let results = received.as_mut().ok().and_then(|received| received.report.results.take());
         let committed = match received {
-            Ok(_) if self.is_revoked() => Committed { replies: commit.to_all(&envelope, revoked()), message_id: None },
+            Ok(_) if self.is_revoked() => {
+                Committed { replies: commit.to_all(&envelope, revoked(self.login.as_ref())), message_id: None }
+            }
             Ok(received) if received.edits.envelope.is_empty() && !received.edits.is_body_replaced => {
                 commit_message(&commit, self.peer, &envelope, received).await
             }

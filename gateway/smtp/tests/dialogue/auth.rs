@@ -223,6 +223,16 @@ async fn session_ends_when_credentials_change() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn session_of_a_moved_account_ends_without_blaming_the_credentials() {
+    let mut server = Server::submission();
+    let mut client = server.connect();
+    client.hold(&format!("{EHLO}C: AUTH PLAIN {PLAIN}\nS: 235 *\nC: NOOP\nS: 250 *")).await;
+    server.store.move_account();
+    client.hold("S: 421 4.3.2 Account was moved, try again\nS: EOF").await;
+    client.bye().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn message_in_transfer_is_refused_when_credentials_change() {
     let mut server = Server::submission();
     let mut client = server.connect();

@@ -5,7 +5,8 @@ use securanet_gateway::{
     mail::srs::Srs,
     model::{
         Address, GroupId,
-        directory::{Destinations, ForwardingTarget, Resolution},
+        account::QuotaUsage,
+        directory::{Destinations, ForwardingTarget, Quota, Resolution},
         sending::{RelayGrant, RelayRecipients},
     },
 };
@@ -105,4 +106,18 @@ async fn alias_of_a_placement_without_a_shard_is_deferred() {
     let rest = "C: MAIL FROM:<>\nS: 250 *\nC: RCPT TO:<early@example.org>\n\
                 S: 451 4.3.0 Temporary server error: message store unavailable";
     server.check(&format!("{HELO}{rest}")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_of_a_recipient_that_has_just_moved_is_read_in_its_new_shard() {
+    for (messages, reply) in [(0, "250 *"), (1, "452 4.2.2 *")] {
+        let mut server = Server::smtp();
+        // The directory has this account in shard 1.
+        let outdated = Resolution::Local(vec![account(1, 2)].into());
+        server.store.script().addresses.insert("ann@example.org".to_owned(), outdated);
+        server.store.script().left = Some(GroupId::new(2));
+        let quota = Quota { bytes_max: None, messages_max: Some(1) };
+        server.store.script().usage.insert(1, QuotaUsage { quota, messages, ..QuotaUsage::default() });
+        server.check(&format!("{HELO}C: MAIL FROM:<>\nS: 250 *\nC: RCPT TO:<ann@example.org>\nS: {reply}")).await;
+    }
 }

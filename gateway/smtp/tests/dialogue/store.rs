@@ -70,6 +70,8 @@ pub(crate) struct Script {
     pub(crate) add_sent_copy: Option<AccountRefusal>,
     /// Groups without a majority.
     pub(crate) lost: Vec<GroupId>,
+    /// A shard whose accounts have moved away.
+    pub(crate) left: Option<GroupId>,
     /// Duration of a commit.
     pub(crate) commit_takes: Duration,
     /// The nearest replica is stale.
@@ -158,6 +160,11 @@ impl Scripted {
         self.change_directory(DirectoryCommand::SetPassword { account: ANN, password: Some(SESAME.clone()) });
     }
 
+    /// Ends a move of ann's account, and with it her sessions.
+    pub(crate) fn move_account(&self) {
+        self.announce_move(ANN);
+    }
+
     /// Notifies watchers of a change to the scripted directory.
     pub(crate) fn directory_changed(&self) {
         self.notify(Topic::Directory);
@@ -222,6 +229,9 @@ impl Script {
         }
         match &queried.query {
             Query::Directory(query) => self.directory(query).map(Answer::Directory),
+            Query::Account(..) if self.left == Some(queried.group) => {
+                Some(Answer::Account(AccountAnswer::Refused(AccountRefusal::WrongEpoch(Epoch::new(2)))))
+            }
             Query::Account(account, AccountQuery::Quota) => {
                 let usage = self.usage.get(&account.id.get()).copied().unwrap_or_default();
                 Some(Answer::Account(AccountAnswer::Quota(usage)))

@@ -2,9 +2,10 @@
 
 use securanet_gateway::store::client::AccountLocation;
 use securanet_model::{
-    Address, Command, DomainName, GroupId, Reply, TenantId,
+    AccountId, Address, Command, DomainName, Epoch, GroupId, Reply, TenantId,
     account::{AccountCommand, AccountReply},
     directory::{Account, AccountStatus, DirectoryCommand, DirectoryReply, Quota, Verifiers},
+    moves::{DirectoryStep, MoveCommand, MoveReply, Ticket},
     policy::Scope,
 };
 
@@ -69,6 +70,13 @@ impl TestStore {
             status,
             quota: None,
         });
+    }
+
+    /// Gives an account a later epoch in the directory, as the end of a move does. Its rows stay where they are.
+    pub fn announce_move(&self, account: AccountId) {
+        let ticket = Ticket { id: 0, account, source: GroupId::new(1), target: GroupId::new(2) };
+        let step = MoveCommand::Directory(DirectoryStep::Update(ticket, Epoch::new(9)));
+        assert_eq!(self.apply(GroupId::DIRECTORY, vec![Command::Move(step)]), [Reply::Move(MoveReply::Done)]);
     }
 
     /// Sets a policy for the whole cluster.

@@ -140,14 +140,16 @@ impl Goal<'_> {
 
     fn warning(&self, source: GroupId, wanted: &PlacementName) -> Option<String> {
         let target = self.placement.unwrap_or(wanted);
-        if target != wanted {
-            return Some(format!(
+        let left = self.layout.placement_of(source).filter(|left| left.is_restricted && left.name != *target);
+        let leaves = left.map(|left| format!("its mail leaves the restricted placement {}", left.name));
+        let contradicts = (target != wanted).then(|| {
+            format!(
                 "policy or source rule says placement {wanted}, not {target}, so `account move --misplaced` would move \
                  it there; change that with `securanet policy set account.placement {target} --account ADDRESS`"
-            ));
-        }
-        let left = self.layout.placement_of(source).filter(|left| left.is_restricted && left.name != *target)?;
-        Some(format!("its mail leaves the restricted placement {}", left.name))
+            )
+        });
+        let warnings: Vec<String> = leaves.into_iter().chain(contradicts).collect();
+        (!warnings.is_empty()).then(|| warnings.join("; "))
     }
 }
 
@@ -270,4 +272,28 @@ async fn equal_move(api: &Api, goal: &Goal<'_>, id: u64, target: GroupId) -> Res
     let row = read(api, queries::move_by_id(id)).await?.filter(|row| row.state != MoveState::Cancelled);
     let placement = |group| goal.layout.shard(group).map(|shard| &shard.placement);
     Ok(row.map(|row| (id, row.ticket.target)).filter(|(_, other)| placement(*other) == placement(target)))
+}
+
+#[cfg(test)]
+mod tests {
+    use securanet_gateway::model::placement::Placement;
+
+    use super::*;
+
+    #[test]
+    fn leaving_a_restricted_placement_is_a_warning_whatever_the_policy_says() {
+        let (default, europe) = (PlacementName::default(), "europe".parse::<PlacementName>().unwrap());
+        let mut layout = Layout::initial(2);
+        layout.shards[1].placement = europe.clone();
+        let restricted =
+            Placement { name: europe.clone(), sites: Vec::new(), voters: 3, copies: Vec::new(), is_restricted: true };
+        layout.placements.insert(europe.clone(), restricted);
+        let goal = Goal { layout: &layout, placement: Some(&default), shard: None };
+        for wanted in [&default, &europe] {
+            let warning = goal.warning(GroupId::new(2), wanted).unwrap();
+            assert!(warning.contains("leaves the restricted placement europe"), "{warning}");
+            assert_eq!(warning.contains("--misplaced"), *wanted == europe, "{warning}");
+        }
+        assert_eq!(goal.warning(GroupId::new(1), &default), None);
+    }
 }

@@ -52,10 +52,15 @@ impl Targets {
         size_bytes: u64,
     ) -> Result<GroupId, String> {
         let mut groups = open(layout, placement);
+        let has_source = groups.contains(&source);
         groups.retain(|group| *group != source);
         let weighed = groups.iter().filter_map(|group| Some((*self.0.get(&group.get())?, *group)));
         let Some((weight, group)) = weighed.min() else {
-            let lack = if groups.is_empty() { "no other open shard" } else { "no open shard that responds" };
+            let lack = match (groups.is_empty(), has_source) {
+                (true, true) => "no other open shard",
+                (true, false) => "no open shard",
+                (false, _) => "no open shard that responds",
+            };
             return Err(format!("placement {placement} has {lack}; see `securanet shard list`"));
         };
         self.0.insert(group.get(), weight.saturating_add(size_bytes).saturating_add(ACCOUNT_WEIGHT_BYTES));
@@ -82,5 +87,7 @@ mod tests {
         assert_eq!(chosen, [3, 3, 2, 2]);
         let alone = targets.assign(&Layout::initial(1), &name, GroupId::new(1), 0);
         assert!(alone.unwrap_err().contains("no other open shard"));
+        let new = targets.assign(&layout, &"europe".parse().unwrap(), GroupId::new(1), 0);
+        assert!(new.unwrap_err().contains("has no open shard;"));
     }
 }

@@ -106,8 +106,8 @@ pub enum Waiting {
     /// The target gets no accounts.
     #[error("the target shard is not open for accounts")]
     TargetNotOpen,
-    /// A store of the target lacks space.
-    #[error("a store of the target shard is too full")]
+    /// A store of the target lacks space, or its space is not known.
+    #[error("a store of the target shard has not reported its free space yet, or is too full")]
     TargetFull,
     /// The target has rows of the account.
     #[error("the target shard still has earlier rows of the account")]

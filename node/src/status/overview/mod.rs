@@ -161,11 +161,20 @@ impl<'r> Reported<'r> {
     /// Whether a store responds, to this node's request and to the leaders of its groups.
     fn answers(&self, node: &str) -> Option<bool> {
         let answered = self.reports.get(node)?.is_some();
-        let leaders = self.groups.values().filter(|best| best.group.leads);
+        let mut leaders = self.groups.values().filter(|best| best.group.leads);
         // One leader without a response is enough: the others may be new and not have waited for one yet.
-        let is_silent =
-            leaders.flat_map(|best| &best.group.members).any(|member| member.node == node && !member.is_heard());
+        let is_silent = leaders.any(|best| {
+            let mut unheard = best.group.members.iter().filter(|member| member.node == node && !member.is_heard());
+            unheard.any(|member| !self.is_new_replica(best.group.group, member))
+        });
         Some(answered && !is_silent)
+    }
+
+    /// Whether a replica of a shard has received nothing yet. Its silence counts from its leader's election, and so says
+    /// nothing about its store.
+    fn is_new_replica(&self, group: GroupId, member: &MemberReport) -> bool {
+        let is_empty = self.replica(&member.node, group).is_none_or(|own| own.applied.is_none());
+        group != GroupId::DIRECTORY && !member.voter && is_empty
     }
 
     /// Whether a gateway-only node has a watch stream at any store. Unknown while a responding store does not report its

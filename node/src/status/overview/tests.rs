@@ -234,6 +234,18 @@ fn node_silent_to_one_leader_does_not_respond() {
 }
 
 #[test]
+fn store_that_is_just_getting_a_replica_responds() {
+    for (applied, answers) in [(None, true), (Some(10), false)] {
+        let overview = with(|reports| {
+            let member = &mut group_of(reports, "b", 1).members[2];
+            (member.voter, member.lag, member.silent_millis) = (false, None, Some(60_000));
+            group_of(reports, "c", 1).applied = applied;
+        });
+        assert_eq!(overview.nodes[2].answers, Some(answers));
+    }
+}
+
+#[test]
 fn replica_missing_blobs_or_lagging_is_not_healthy() {
     let missing = with(|reports| {
         let group = group_of(reports, "c", 0);

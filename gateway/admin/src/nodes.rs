@@ -161,16 +161,20 @@ async fn layout(api: &Api) -> Result<Option<Layout>, ApiError> {
     Ok(api.client.read(queries::layout(None)).await?)
 }
 
-/// Refuses to drain or remove the last active store of a site that a placement names.
+/// Refuses to drain or remove a store if its site would then have too few for a placement: the drain would never end.
 fn check_site_remains(layout: &Layout, nodes: &[Node], name: &NodeName) -> Result<(), ApiError> {
     let stores = || nodes.iter().filter(|node| node.facts.store && node.state == NodeState::Active);
     let Some(site) = stores().find(|node| node.facts.name == *name).map(|node| &node.facts.site) else { return Ok(()) };
-    let is_last = stores().filter(|node| node.facts.site == *site).count() == 1;
-    let mut named = layout.placements.values().filter(|one| one.sites.contains(site) || one.copies.contains(site));
-    let Some(placement) = named.next().filter(|_| is_last).map(|placement| &placement.name) else { return Ok(()) };
-    let wrong = format!("node {name} is the last store of site {site}, which placement {placement} needs");
+    let count = stores().filter(|node| node.facts.site == *site).count();
+    let needing = layout.placements.values().find(|one| one.replicas_at(site) >= count);
+    let Some(placement) = needing.map(|placement| &placement.name) else { return Ok(()) };
+    let wrong = if count == 1 {
+        format!("node {name} is the last store of site {site}, which placement {placement} needs")
+    } else {
+        format!("placement {placement} has five voters, and needs both active stores of site {site}")
+    };
     Err(ApiError::new(StatusCode::CONFLICT, wrong).remedy(format!(
-        "add a store at {site}, or take the site out with `securanet placement set {placement}`; if the node is lost, remove \
+        "add a store at {site}, or change the placement with `securanet placement set {placement}`; if the node is lost, remove \
          it with --force"
     )))
 }
@@ -247,8 +251,9 @@ pub(crate) async fn add_token(
     let stores = nodes(&api).await?.into_iter().filter(|node| node.state == NodeState::Active && node.facts.store);
     let addresses: Vec<String> = stores.filter_map(|node| node.facts.address).take(TICKET_STORES_MAX).collect();
     if addresses.is_empty() {
-        return Err(ApiError::new(StatusCode::CONFLICT, "this node is not part of a cluster")
-            .remedy("to create a cluster, stop this node, add [cluster] to its node file and run `securanet found`"));
+        return Err(ApiError::new(StatusCode::CONFLICT, "this node is not part of a cluster").remedy(
+            "to create a cluster, stop this node, add [cluster] to its node file and run `securanet create-cluster`",
+        ));
     }
     let mut secret = [0; 32];
     rand::fill(&mut secret).map_err(|_| ApiError::internal("the random number generator of the system failed"))?;
@@ -267,4 +272,32 @@ pub(crate) async fn add_token(
 
 async fn nodes(api: &Api) -> Result<Vec<Node>, ApiError> {
     Ok(api.client.read(queries::nodes()).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use securanet_gateway::model::{UnixMillis, nodes::NodeFacts, placement::Placement};
+
+    use super::*;
+
+    fn store(name: &str) -> Node {
+        let site = name[..1].parse().unwrap();
+        let facts = NodeFacts { name: name.parse().unwrap(), site, store: true, gateway: false, address: None };
+        Node { facts, state: NodeState::Active, replica: None, joined: UnixMillis::new(0) }
+    }
+
+    #[test]
+    fn store_that_its_site_needs_is_not_drained() {
+        let nodes = ["a1", "a2", "b1", "b2", "b3", "c1", "d1"].map(store);
+        for (voters, expected) in [(3, vec!["c1"]), (5, vec!["a1", "a2", "c1"])] {
+            let sites = ["a", "b", "c"].map(|site| site.parse().unwrap()).to_vec();
+            let placement =
+                Placement { name: "europe".parse().unwrap(), sites, voters, copies: Vec::new(), is_restricted: false };
+            let mut layout = Layout::initial(1);
+            layout.placements.insert(placement.name.clone(), placement);
+            let names = nodes.iter().map(|node| &node.facts.name);
+            let needed = names.filter(|name| check_site_remains(&layout, &nodes, name).is_err());
+            assert_eq!(needed.map(NodeName::as_str).collect::<Vec<_>>(), expected);
+        }
+    }
 }

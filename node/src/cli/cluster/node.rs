@@ -83,7 +83,7 @@ pub(crate) async fn node(api: &AdminApi, action: Node) -> anyhow::Result<()> {
         Node::Replace { name, hours } => token(api, hours, Some(&name)).await?,
         Node::Drain { name } => {
             set(&name, "draining", false).await?;
-            println!("{name} is draining; `securanet status` shows its remaining votes and leaderships");
+            println!("{name} is draining; `securanet status` shows its remaining votes and replicas");
         }
         Node::Resume { name } => {
             set(&name, "active", false).await?;

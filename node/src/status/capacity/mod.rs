@@ -162,6 +162,7 @@ impl CapacitySurvey {
             let layout = self.read(queries::layout(None)).await?.ok_or("the cluster is not initialised")?;
             let situation = self.situation(layout, &nodes, &reports).await?;
             add_layout(status, &situation.layout, allocation::problems(&situation.input()));
+            status.problems.extend(nodes.iter().filter_map(|node| draining(&situation.layout, node)));
         }
         Ok(())
     }
@@ -229,6 +230,15 @@ fn add_layout(status: &mut CapacityStatus, layout: &Layout, problems: Vec<Proble
         .extend((more > 0).then(|| format!("{more} more replicas or shards are missing: see `securanet shard list`")));
 }
 
+/// A store without votes may still have replicas, which their successors copy from.
+fn draining(layout: &Layout, node: &Node) -> Option<String> {
+    let name = &node.facts.name;
+    let replicas = layout.shards.iter().flat_map(Shard::listed);
+    let count = replicas.filter(|replica| replica.node == *name && replica.state != ReplicaState::Removed).count();
+    (node.state == NodeState::Draining && count > 0)
+        .then(|| format!("node {name} is draining and still has replicas of {count} shards"))
+}
+
 fn preview_of(preview: Preview, reports: &Inventories) -> PlacementPreview {
     let silent = reports.iter().filter_map(|(store, report)| {
         report.as_ref().err().map(|why| format!("store {store} is left out of this preview: {why}"))
@@ -250,6 +260,8 @@ fn preview_of(preview: Preview, reports: &Inventories) -> PlacementPreview {
 
 #[cfg(test)]
 mod tests {
+    use securanet_gateway::model::{ReplicaId, placement::ShardReplica};
+
     use super::*;
 
     #[test]
@@ -261,6 +273,21 @@ mod tests {
         add_fill(&mut status, "b", None);
         assert_eq!((status.warnings.len(), status.problems.len()), (1, 1));
         assert!(status.warnings[0].contains("is 80 % full") && status.stores[3].fill_ratio.is_none());
+    }
+
+    #[test]
+    fn draining_store_is_named_while_it_has_a_copy() {
+        let mut nodes = crate::status::overview::tests::nodes();
+        let (id, node) = (ReplicaId::new(1), nodes[0].facts.name.clone());
+        let mut layout = Layout::initial(2);
+        layout.shards[0].replicas =
+            Some(vec![ShardReplica { id, node, store: id, is_voter: false, state: ReplicaState::Member }]);
+        assert_eq!(draining(&layout, &nodes[0]), None);
+        for node in &mut nodes {
+            node.state = NodeState::Draining;
+        }
+        let named: Vec<_> = nodes.iter().filter_map(|node| draining(&layout, node)).collect();
+        assert_eq!(named, ["node a is draining and still has replicas of 1 shards"]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use securanet_gateway::{
 use securanet_raft::allocation::{self, Input, Preview, Problem, ProblemKind, StoreView};
 use tokio::time::timeout;
 
-use super::survey::Survey;
+use super::{overview::numbers, survey::Survey};
 use crate::cluster::{
     inventory::{self, Inventories},
     node_list::LinkPeers,
@@ -37,7 +37,7 @@ use crate::cluster::{
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Leaves time to add a store before replicas and accounts stop moving to this one.
 const FILL_PERCENT_WARNING: u64 = 80;
-/// Problems about shards in the status. One silent store causes one for each of its replicas.
+/// Problems about shards in the status. Those with the same site and cause count as one.
 const SHOWN_MAX: usize = 5;
 
 /// How this node reaches the stores.
@@ -223,11 +223,30 @@ fn add_layout(status: &mut CapacityStatus, layout: &Layout, problems: Vec<Proble
     }
     // Those that do not end by themselves come first.
     lacks.sort_by_key(|problem| problem.kind == ProblemKind::PendingReplica);
+    let lacks = merged(&lacks);
     let more = lacks.len().saturating_sub(SHOWN_MAX);
-    status.problems.extend(lacks.into_iter().take(SHOWN_MAX).map(|problem| problem.text));
-    status
-        .problems
-        .extend((more > 0).then(|| format!("{more} more replicas or shards are missing: see `securanet shard list`")));
+    status.problems.extend(lacks.into_iter().take(SHOWN_MAX));
+    status.problems.extend(
+        (more > 0).then(|| format!("{more} more problems with replicas or shards: see `securanet shard list`")),
+    );
+}
+
+/// The texts in their order, with one for all shards that lack the same: one silent store affects each of its replicas.
+fn merged(problems: &[Problem]) -> Vec<String> {
+    fn lack(problem: &Problem) -> Option<(&str, u32)> {
+        let group = problem.group?;
+        Some((problem.text.strip_prefix(format!("shard {group} lacks ").as_str())?, group.get()))
+    }
+    let mut shards: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+    for (what, group) in problems.iter().filter_map(lack) {
+        shards.entry(what).or_default().push(group);
+    }
+    let texts = problems.iter().filter_map(|problem| {
+        let Some((what, _)) = lack(problem) else { return Some(problem.text.clone()) };
+        let groups = shards.remove(what)?;
+        Some(if groups.len() == 1 { problem.text.clone() } else { format!("shards {} lack {what}", numbers(&groups)) })
+    });
+    texts.collect()
 }
 
 /// A store without votes may still have replicas, which their successors copy from.
@@ -254,7 +273,7 @@ fn preview_of(preview: Preview, reports: &Inventories) -> PlacementPreview {
     PlacementPreview {
         links: links.map(|((from, to), bytes)| LinkTransfer { from: from.into(), to: to.into(), bytes }).collect(),
         stores: stores.collect(),
-        problems: silent.chain(preview.problems.into_iter().map(|problem| problem.text)).collect(),
+        problems: silent.chain(merged(&preview.problems)).collect(),
     }
 }
 
@@ -288,6 +307,17 @@ mod tests {
         }
         let named: Vec<_> = nodes.iter().filter_map(|node| draining(&layout, node)).collect();
         assert_eq!(named, ["node a is draining and still has replicas of 1 shards"]);
+    }
+
+    #[test]
+    fn shards_that_lack_the_same_share_a_line() {
+        let problem = |(number, site): (u32, &str)| Problem {
+            kind: ProblemKind::MissingReplica,
+            group: Some(GroupId::new(number)),
+            text: format!("shard {number} lacks a replica at site {site}"),
+        };
+        let texts = merged(&[(1, "a"), (1, "b"), (2, "a"), (3, "a")].map(problem));
+        assert_eq!(texts, ["shards 1-3 lack a replica at site a", "shard 1 lacks a replica at site b"]);
     }
 
     #[test]

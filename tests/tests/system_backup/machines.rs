@@ -65,6 +65,7 @@ fn restricted_shards_wait_for_a_machine_at_their_site() {
     first.restart().unwrap();
     await_messages(&first, "ann", 1);
     assert!(status(&first).contains("backup restore-shards"));
+    assert!(first.command("shard list").unwrap().contains("waiting"));
 
     let mut second = member("b", &backups);
     first.add_node(&mut second).unwrap();

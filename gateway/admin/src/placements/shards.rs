@@ -27,7 +27,7 @@ pub(crate) struct ShardView {
     shard: u32,
     /// Placement.
     placement: String,
-    /// `creating`, `open` or `full`.
+    /// `creating`, `open`, `full`, or `waiting` for its restore.
     state: &'static str,
     /// The site of its leader; null with fewer than three sites.
     home: Option<String>,
@@ -52,6 +52,8 @@ pub(crate) struct ShardReplicaView {
     voter: Option<bool>,
     /// `founding`, `joining`, `member`, `leaving` or `removed`.
     state: &'static str,
+    /// Whether its store responds.
+    responds: bool,
 }
 
 /// Lists the shards with placement, stores, leader and size.
@@ -70,10 +72,12 @@ fn report<'i>(inventories: &'i Inventories, node: &str, group: GroupId) -> Optio
 fn view(shard: &Shard, nodes: &[Node], inventories: &Inventories) -> ShardView {
     let site =
         |name: &str| nodes.iter().find(|node| node.facts.name.as_str() == name).map(|node| node.facts.site.to_string());
+    let responds = |name: &str| inventories.get(name).is_some_and(Result::is_ok);
     let listed = |replica: &ShardReplica| ShardReplicaView {
         node: replica.node.to_string(),
         site: site(replica.node.as_str()),
         voter: Some(replica.is_voter),
+        responds: responds(replica.node.as_str()),
         state: match replica.state {
             ReplicaState::Founding => "founding",
             ReplicaState::Joining => "joining",
@@ -87,6 +91,7 @@ fn view(shard: &Shard, nodes: &[Node], inventories: &Inventories) -> ShardView {
         site: site(node),
         voter: report(inventories, node, shard.group).map(|report| report.is_voter),
         state: "member",
+        responds: responds(node.as_str()),
     };
     let replicas: Vec<ShardReplicaView> = match &shard.replicas {
         Some(replicas) => replicas.iter().map(listed).collect(),
@@ -99,6 +104,7 @@ fn view(shard: &Shard, nodes: &[Node], inventories: &Inventories) -> ShardView {
         shard: shard.group.get(),
         placement: shard.placement.to_string(),
         state: match shard.state {
+            _ if shard.is_waiting() => "waiting",
             ShardState::Creating => "creating",
             ShardState::Open => "open",
             ShardState::Full => "full",

@@ -72,6 +72,7 @@ async fn silent_store_fails_the_check_and_unreported_sizes_are_null() {
     let shard = &shards["shards"][1];
     assert_eq!((&shard["shard"], &shard["state"], &shard["size_bytes"]), (&json!(2), &json!("open"), &Value::Null));
     assert_eq!(shard["replicas"][1]["node"], "b");
+    assert_eq!((&shard["replicas"][0]["responds"], &shard["replicas"][1]["responds"]), (&json!(true), &json!(false)));
 }
 
 #[tokio::test]

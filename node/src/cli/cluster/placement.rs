@@ -232,13 +232,26 @@ pub(crate) async fn shard(api: &AdminApi, action: Shard) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The store of a replica, with its state unless it is a voting member.
+/// The store of a replica, with its state unless it is a voting member that responds.
 fn replica(replica: &Value) -> String {
     let node = text(&replica["node"]);
     match (replica["state"].as_str(), replica["voter"].as_bool()) {
+        (Some("member"), _) if replica["responds"] == false => format!("{node} (no response)"),
         (Some("member"), Some(true)) => node,
         (Some("member"), Some(false)) => format!("{node} (copy)"),
         (Some("member"), None) => format!("{node} (unknown)"),
         _ => format!("{node} ({})", text(&replica["state"])),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_on_a_silent_store_is_marked() {
+        let shown =
+            |responds: bool| replica(&json!({ "node": "a", "state": "member", "voter": true, "responds": responds }));
+        assert_eq!([true, false].map(shown), ["a", "a (no response)"]);
     }
 }

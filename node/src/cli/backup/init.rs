@@ -82,6 +82,7 @@ pub(super) fn init(node_file: &Path, arguments: Init) -> anyhow::Result<()> {
         say!("  Under systemd, run `systemctl edit securanet` and add to [Service]: ReadWritePaths=\"-{location}\"");
     }
     println!("  In a cluster, copy [backup] to all nodes, and the key and any credentials to the stores that write.");
+    println!("  The stores of a restricted placement need their own [backup], with a site.");
     println!("  Restart those nodes, then run `securanet backup run` and `securanet backup verify`.");
     Ok(())
 }

@@ -75,7 +75,7 @@ fn gaps(restorable: &[Times]) -> Vec<Times> {
 /// The groups that end before the others, each with its newest restorable time if it has one.
 fn behind(cluster: &Cluster) -> Vec<(GroupId, Option<UnixMillis>)> {
     let end = |group: GroupId| (group, cluster.restorable_of(group).last().map(|times| times.1));
-    let mut ends: Vec<_> = (0..=cluster.shards()).map(GroupId::new).map(end).collect();
+    let mut ends: Vec<_> = cluster.expected_groups().into_iter().map(end).collect();
     let newest = ends.iter().filter_map(|(_, until)| *until).max();
     ends.retain(|(_, until)| *until < newest);
     ends

@@ -29,7 +29,12 @@ pub(super) fn print_plan(cluster: &str, plan: &Plan, data: &Path) {
         say!("chain    {chain}: groups {}", groups.join(", "));
     }
     for source in plan.behind() {
-        say!("behind   group {}: only until {}", source.period.group, moment::format(source.until()));
+        let (group, until) = (source.period.group, source.until());
+        if until.seconds() == plan.time().seconds() {
+            say!("behind   group {group}: by {} ms", plan.time().millis_since(until));
+        } else {
+            say!("behind   group {group}: only until {}", moment::format(until));
+        }
     }
     for group in &plan.missing {
         say!("missing  group {group}: no chain has it");

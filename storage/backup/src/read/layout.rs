@@ -88,7 +88,7 @@ impl Cluster {
         let mut groups: Vec<GroupId> = (0..=self.shards()).map(GroupId::new).collect();
         let is_here = |group: &GroupId| self.periods(*group).next().is_some();
         if !groups.iter().all(is_here)
-            && let Ok(Some(layout)) = self.snapshot(GroupId::DIRECTORY, None).and_then(|view| view.layout())
+            && let Some(layout) = self.layout_of_all_shards()
         {
             groups.retain(|group| {
                 let is_creating = layout.shard(*group).is_some_and(|shard| shard.state == ShardState::Creating);
@@ -97,6 +97,15 @@ impl Cluster {
             });
         }
         groups
+    }
+
+    /// The layout of the newest snapshot, or the latest one if shards were added since; none if it cannot be read.
+    fn layout_of_all_shards(&self) -> Option<Layout> {
+        let layout = self.snapshot(GroupId::DIRECTORY, None).and_then(|view| view.layout()).ok().flatten()?;
+        if layout.shard(GroupId::new(self.shards())).is_some() {
+            return Some(layout);
+        }
+        Some(self.layout(Moment::Latest).unwrap_or(layout))
     }
 
     /// The layout at a time. The directory group is rebuilt in memory for it.

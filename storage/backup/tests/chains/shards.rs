@@ -1,11 +1,17 @@
 //! Shards that arrive at a writer or leave it, and restores of some shards.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use securanet_backup::{read::Moment, restore::restore};
 use securanet_blob::BlobStore;
 use securanet_kv::{Direction, KeyValue, Read, memory::MemoryStore};
-use securanet_model::GroupId;
+use securanet_model::{
+    Command, GroupId,
+    directory::DirectoryCommand,
+    level::Level,
+    nodes::{JoinToken, NodeFacts},
+    placement::{Placement, PlacementCommand},
+};
 
 use crate::{
     restoring::settle_early,
@@ -47,6 +53,56 @@ fn times_before_a_shard_existed_stay_restorable() {
     assert!(cluster.restorable().iter().any(|(from, until)| (*from..=*until).contains(&early)));
     let plan = cluster.plan(Moment::At(early)).unwrap();
     assert!(plan.groups.len() == 2 && plan.missing.is_empty());
+}
+
+fn change(world: &World, command: DirectoryCommand) {
+    let replies = world.store.apply(DIRECTORY, vec![Command::Directory(command)], Vec::new());
+    assert!(!replies.contains("Refused"), "{replies}");
+}
+
+/// Creates a cluster of the stores a, b and c, with the restricted placement `europe`.
+fn add_europe(world: &World) {
+    let store = |name: &str| NodeFacts {
+        name: name.parse().unwrap(),
+        site: name.parse().unwrap(),
+        store: true,
+        gateway: true,
+        address: Some(format!("{name}.example.org:2600")),
+    };
+    change(
+        world,
+        DirectoryCommand::Initialise { cluster: [7; 16], content_key: [1; 32], login_key: [2; 32], shards: 2 },
+    );
+    world.store.apply(DIRECTORY, vec![Command::RaiseLevel(Level::NEWEST)], Vec::new());
+    change(world, DirectoryCommand::FoundCluster(store("a")));
+    for (secret, name) in [([1; 32], "b"), ([2; 32], "c")] {
+        let expires = world.now().plus_millis(60_000);
+        change(world, DirectoryCommand::PutJoinToken(JoinToken { digest: secret, expires, replaces: None }));
+        change(world, DirectoryCommand::Join { token: secret, key: secret, facts: store(name) });
+    }
+    let sites = ["a", "b", "c"].map(|site| site.parse().unwrap()).to_vec();
+    let europe =
+        Placement { name: "europe".parse().unwrap(), sites, voters: 3, copies: Vec::new(), is_restricted: true };
+    change(world, DirectoryCommand::Placement(PlacementCommand::Start));
+    change(world, DirectoryCommand::Placement(PlacementCommand::Add(europe)));
+}
+
+#[test]
+fn foreign_shard_that_is_newer_than_the_snapshot_causes_no_gap() {
+    let mut world = World::new();
+    world.settings.snapshot_every = Duration::from_secs(3600);
+    add_europe(&world);
+    world.pass(20);
+    let version = world.cluster().layout(Moment::Latest).unwrap().version;
+    let add = PlacementCommand::AddShard { version, placement: "europe".parse().unwrap(), node: "b".parse().unwrap() };
+    change(&world, DirectoryCommand::Placement(add));
+    world.store.hold(&[DIRECTORY, FIRST, SECOND], 3);
+    world.pass(30);
+    let later = world.now();
+    world.pass(30);
+    let cluster = world.cluster();
+    assert_eq!((cluster.shards(), cluster.expected_groups()), (3, vec![DIRECTORY, FIRST, SECOND]));
+    assert!(cluster.restorable().iter().any(|(from, until)| (*from..=*until).contains(&later)));
 }
 
 #[test]

@@ -156,11 +156,13 @@ pub(crate) async fn release(
 /// Refuses to redirect mail of a restricted placement to an account at other sites.
 async fn check_residency(api: &Api, held: HeldId, address: &str, to: GroupId) -> Result<(), ApiError> {
     let shards = api.client.shards_in_use().await?;
-    if !shards.contains(&held.queue) || !shards.contains(&held.key.target) {
+    if !shards.contains(&held.queue) {
         return Err(ApiError::not_found(format!("held recipient {held}")));
     }
-    if api.client.may_copy(held.queue, to).await? || api.client.may_copy(held.key.target, to).await? {
-        return Ok(());
+    for from in [held.queue, held.key.target].into_iter().filter(|from| shards.contains(from)) {
+        if api.client.may_copy(from, to).await? {
+            return Ok(());
+        }
     }
     Err(ApiError::unprocessable(format!(
         "the message is of a restricted placement, which does not allow that of {address}"

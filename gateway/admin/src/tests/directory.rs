@@ -2,7 +2,8 @@
 
 use securanet_gateway::model::{
     AccountId,
-    directory::{Alias, Cluster, DirectoryCommand, DirectoryRefusal, List},
+    directory::{Alias, DirectoryCommand, DirectoryRefusal, List},
+    placement::{Layout, PlacementAnswer, PlacementQuery},
     policy::{PolicyError, Scope},
     request::DomainUsage,
 };
@@ -111,9 +112,8 @@ async fn directory_refusals_are_mapped_to_status_codes() {
 #[tokio::test]
 async fn domain_is_shown_with_its_usage_in_all_shards() {
     let store = FakeStore::new().answering(|query| match query {
-        Query::Directory(DirectoryQuery::Cluster) => {
-            let cluster = Cluster { id: [0; 16], content_key: [0; 32], login_key: [0; 32], shards: 3 };
-            Some(Answer::Directory(DirectoryAnswer::Cluster(Some(cluster))))
+        Query::Directory(DirectoryQuery::Placement(PlacementQuery::Layout(_))) => {
+            Some(Answer::Directory(DirectoryAnswer::Placement(PlacementAnswer::Layout(Some(Layout::initial(3))))))
         }
         Query::DomainUsage => Some(Answer::DomainUsage(vec![
             DomainUsage { domain: DomainId::new(3), bytes: 10, messages: 1 },

@@ -259,6 +259,8 @@ impl NodeList {
 
 /// Address of a node and the identity to expect there.
 type Endpoint = (String, ExpectedPeer);
+/// A node, the class of traffic, and whether the connection is patient.
+type Purpose = (String, PeerClass, bool);
 
 /// The connections to other nodes.
 pub(crate) struct LinkPeers {
@@ -267,8 +269,8 @@ pub(crate) struct LinkPeers {
     node_list: Arc<NodeList>,
     /// Set when this node has a certificate: the first node of a cluster creates it after its groups have started.
     link: OnceLock<Link>,
-    /// One connection for each node and class; replaced when the node's endpoint changes.
-    peers: Mutex<HashMap<(String, PeerClass), (Endpoint, Peer)>>,
+    /// One connection for each purpose; replaced when the node's endpoint changes.
+    peers: Mutex<HashMap<Purpose, (Endpoint, Peer)>>,
 }
 
 impl LinkPeers {
@@ -292,23 +294,21 @@ impl LinkPeers {
         let others = self.node_list.store_names().into_iter().filter(|name| name != own);
         others.filter_map(|name| Some((name.to_string(), self.node_list.address(&name)?))).collect()
     }
-}
 
-impl Peers for LinkPeers {
-    fn channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+    fn connection(&self, node: &str, class: PeerClass, is_patient: bool) -> Option<Channel> {
         let name: NodeName = node.parse().ok()?;
         let link = self.link.get()?;
         let address = self.node_list.address(&name)?;
         let endpoint = (address, self.node_list.expect(&name));
         let mut peers = self.peers.lock();
-        let key = (node.to_owned(), class);
+        let key = (node.to_owned(), class, is_patient);
         if let Some((made, peer)) = peers.get(&key)
             && *made == endpoint
         {
             return Some(peer.channel());
         }
         // Rare pings suffice, because all requests on these connections have deadlines.
-        let pings = if class == PeerClass::Votes { Pings::Seldom } else { Pings::BehindContent };
+        let pings = if is_patient { Pings::BehindContent } else { Pings::Seldom };
         match link.connect(&endpoint.0, &endpoint.1, pings) {
             Ok(peer) => {
                 let channel = peer.channel();
@@ -320,6 +320,16 @@ impl Peers for LinkPeers {
                 None
             }
         }
+    }
+}
+
+impl Peers for LinkPeers {
+    fn channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+        self.connection(node, class, false)
+    }
+
+    fn patient_channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+        self.connection(node, class, true)
     }
 
     fn is_near(&self, node: &str) -> Option<bool> {

@@ -107,6 +107,12 @@ pub trait Peers: Send + Sync + 'static {
     /// connects at first use, and again after it breaks.
     fn channel(&self, node: &str, class: PeerClass) -> Option<Channel>;
 
+    /// Like [`Self::channel`], for content that may fill a narrow link. A ping waits behind it, so a late reply must not
+    /// close the connection.
+    fn patient_channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+        self.channel(node, class)
+    }
+
     /// Whether a node is in the same site as this one; none when that is not known.
     fn is_near(&self, _node: &str) -> Option<bool> {
         None
@@ -201,7 +207,15 @@ impl Network {
     /// A client for a node.
     pub(crate) fn client(&self, node: &str, class: PeerClass) -> Result<Client, String> {
         let unknown = || format!("node {node:?} is unreachable: its address is not known");
-        let channel = self.0.peers.channel(node, class).ok_or_else(unknown)?;
+        // A patient connection that breaks behind a proxy is noticed only after minutes, which commits cannot wait for.
+        let is_patient = match class {
+            PeerClass::Votes => false,
+            PeerClass::Appends => self.quality(node).measured().is_narrow(),
+            PeerClass::Blobs | PeerClass::Bulk | PeerClass::Snapshots => true,
+        };
+        let peers = &self.0.peers;
+        let channel = if is_patient { peers.patient_channel(node, class) } else { peers.channel(node, class) };
+        let channel = channel.ok_or_else(unknown)?;
         let client = ReplicationClient::new(channel);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }

@@ -28,22 +28,30 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 struct Relays {
     addresses: HashMap<String, SocketAddr>,
     near: HashSet<String>,
-    channels: Mutex<HashMap<(String, PeerClass), Channel>>,
+    channels: Mutex<HashMap<(String, PeerClass, u64), Channel>>,
 }
 
-impl Peers for Relays {
-    fn channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+impl Relays {
+    fn connection(&self, node: &str, class: PeerClass, ping_seconds: u64) -> Option<Channel> {
         let address = self.addresses.get(node)?;
         let new = || {
             let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
             let endpoint = endpoint.connect_timeout(Duration::from_millis(700)).tcp_nodelay(true);
             let endpoint = endpoint.http2_keep_alive_interval(Duration::from_millis(500));
-            // As on a node: a ping may wait behind content.
-            let ping_seconds = if class == PeerClass::Votes { 2 } else { 150 };
             endpoint.keep_alive_timeout(Duration::from_secs(ping_seconds)).keep_alive_while_idle(true).connect_lazy()
         };
         let mut channels = self.channels.lock().unwrap();
-        Some(channels.entry((node.to_owned(), class)).or_insert_with(new).clone())
+        Some(channels.entry((node.to_owned(), class, ping_seconds)).or_insert_with(new).clone())
+    }
+}
+
+impl Peers for Relays {
+    fn channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+        self.connection(node, class, 2)
+    }
+
+    fn patient_channel(&self, node: &str, class: PeerClass) -> Option<Channel> {
+        self.connection(node, class, 150)
     }
 
     fn is_near(&self, node: &str) -> Option<bool> {

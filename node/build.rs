@@ -25,6 +25,23 @@ fn main() {
     if !is_release && loads_packed_relocations() {
         println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
+    // It also has megabytes of equal functions. The image of such a build must keep the size limit of a release.
+    if !is_release && links_with_lld() {
+        println!("cargo:rustc-link-arg-bins=-Wl,--icf=all");
+    }
+}
+
+/// Whether rustc uses its own LLD: it does for this target if the toolchain has one, unless flags choose another linker.
+fn links_with_lld() -> bool {
+    const TARGET: &str = "x86_64-unknown-linux-gnu";
+    let has_lld = || {
+        let printed = Command::new(env::var_os("RUSTC")?).args(["--print", "sysroot"]).output().ok()?.stdout;
+        let root = PathBuf::from(String::from_utf8(printed).ok()?.trim());
+        Some(root.join("lib/rustlib").join(TARGET).join("bin/gcc-ld/ld.lld").exists())
+    };
+    let has_flags = env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("link"));
+    let is_default = env::var_os("RUSTC_LINKER").is_none() && !has_flags;
+    env::var("TARGET").is_ok_and(|target| target == TARGET) && is_default && has_lld() == Some(true)
 }
 
 /// Whether the binary is for this machine, and that has glibc 2.36 or later.

@@ -42,9 +42,10 @@ use super::{
 
 /// Time limit for a handshake. Nodes are close to each other, so a slower peer is not a node.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The client side notices a broken connection first; these pings detect clients that disappeared, because TCP
-/// gets no acknowledgement for them.
+/// The client side notices a broken connection first; these pings detect clients that disappeared or hang.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for the reply to a ping. Stores get longer: theirs may wait behind blobs on a narrow link.
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than at the client: this side sends blobs, which fill the queues of a narrow link.
 const UNACKNOWLEDGED_MILLIS_MAX: u32 = 30_000;
 /// Calls cancelled before they were started; each takes some hundred bytes until then.
@@ -157,13 +158,15 @@ async fn serve_until(
     stop: BoxFuture<'_, ()>,
 ) -> Result<(), LinkError> {
     // Connections are handed over one at a time, and the receiver awaits nothing, so more than a few never wait.
-    let (nodes, node_connections) = mpsc::channel::<io::Result<Connection<PeerInfo>>>(16);
+    let (stores, store_connections) = mpsc::channel::<io::Result<Connection<PeerInfo>>>(16);
+    let (gateways, gateway_connections) = mpsc::channel::<io::Result<Connection<PeerInfo>>>(16);
     let (joining, joining_connections) = mpsc::channel::<io::Result<Connection<()>>>(16);
     let admits = served.admits.clone();
     let requires = served.requires;
     let acceptor = Acceptor {
         credentials,
-        nodes,
+        stores,
+        gateways,
         joining: served.joining.as_ref().map(|_| joining),
         admits: served.admits,
         all: Arc::new(Semaphore::new(bounds.connections_max)),
@@ -174,16 +177,23 @@ async fn serve_until(
     };
     let (stopping, stopped) = watch::channel(false);
     let until = |mut stopped: watch::Receiver<bool>| async move { drop(stopped.wait_for(|stopped| *stopped).await) };
-    let server = server(bounds.streams_per_connection_max)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .layer(InterceptorLayer::new(move |request| admitted(&admits, &requires, request)))
-        .add_routes(served.nodes)
-        .serve_with_incoming_shutdown(ReceiverStream::new(node_connections), until(stopped.clone()));
+    let [for_stores, for_gateways] =
+        [(store_connections, PING_TIMEOUT_BEHIND_CONTENT), (gateway_connections, PING_TIMEOUT)].map(
+            |(connections, ping_timeout)| {
+                let (admits, requires) = (admits.clone(), requires.clone());
+                server(bounds.streams_per_connection_max, ping_timeout)
+                    .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                    .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                    .layer(InterceptorLayer::new(move |request| admitted(&admits, &requires, request)))
+                    .add_routes(served.nodes.clone())
+                    .serve_with_incoming_shutdown(ReceiverStream::new(connections), until(stopped.clone()))
+            },
+        );
+    drop(served.nodes);
     let for_joining = server_for_joining_nodes()
         .add_routes(served.joining.unwrap_or_default())
         .serve_with_incoming_shutdown(ReceiverStream::new(joining_connections), until(stopped));
-    let both = async { tokio::try_join!(server, for_joining).map(drop) };
+    let both = async { tokio::try_join!(for_stores, for_gateways, for_joining).map(drop) };
     tokio::pin!(both);
     let stop = async {
         stop.await;
@@ -216,24 +226,25 @@ fn admitted(admits: &AdmissionCheck, requires: &RequiredLevel, request: Request<
     Ok(request)
 }
 
-fn server(streams_max: u32) -> Server {
+fn server(streams_max: u32, ping_timeout: Duration) -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT_BEHIND_CONTENT))
+        .http2_keepalive_timeout(Some(ping_timeout))
         .max_concurrent_streams(streams_max)
         // Nodes cancel many calls at once when their deadlines pass together; this is not an attack.
         .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
 }
 
 fn server_for_joining_nodes() -> Server {
-    server(JOINING_STREAMS_MAX).max_connection_age(JOINING_TIMEOUT).timeout(JOINING_TIMEOUT)
+    server(JOINING_STREAMS_MAX, PING_TIMEOUT).max_connection_age(JOINING_TIMEOUT).timeout(JOINING_TIMEOUT)
 }
 
 /// Accepts connections: handshake, admission and connection limits.
 #[derive(Clone)]
 struct Acceptor {
     credentials: Arc<Credentials>,
-    nodes: mpsc::Sender<io::Result<Connection<PeerInfo>>>,
+    stores: mpsc::Sender<io::Result<Connection<PeerInfo>>>,
+    gateways: mpsc::Sender<io::Result<Connection<PeerInfo>>>,
     joining: Option<mpsc::Sender<io::Result<Connection<()>>>>,
     admits: AdmissionCheck,
     all: Arc<Semaphore>,
@@ -254,7 +265,7 @@ async fn accept(listener: TcpListener, acceptor: Acceptor, handshakes_max: usize
             handshakes.join_next().await;
         }
         let accepted = tokio::select! {
-            () = acceptor.nodes.closed() => return,
+            () = acceptor.stores.closed() => return,
             Some(_) = handshakes.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
@@ -305,9 +316,10 @@ impl Acceptor {
         };
         let count = ConnectionCount::new(&self.by_node, &identity.node, self.per_node_max)
             .ok_or_else(|| format!("too many connections from node {}", identity.node))?;
+        let server = if identity.replica.is_some() { &self.stores } else { &self.gateways };
         let info = PeerInfo { identity, address };
         // The receiver is gone only if the server has stopped.
-        drop(self.nodes.send(Ok(Connection { stream, info, admission, _permit: permit, _count: Some(count) })).await);
+        drop(server.send(Ok(Connection { stream, info, admission, _permit: permit, _count: Some(count) })).await);
         Ok(())
     }
 

@@ -64,7 +64,12 @@ impl Conditions {
 
 impl MoveConditions for Conditions {
     fn has_room(&self, target: GroupId, bytes: u64) -> bool {
-        self.holds(|known| known.all_stores(target, |inventory| has_room(inventory, bytes)))
+        // A failed store must not stop all moves: the shard commits without it.
+        self.holds(|known| {
+            let stores = known.stores_of(target);
+            let mut reported = stores.iter().flatten();
+            reported.clone().count() * 2 > stores.len() && reported.all(|inventory| has_room(inventory, bytes))
+        })
     }
 
     fn is_replicated(&self, target: GroupId, index: u64) -> bool {
@@ -72,7 +77,10 @@ impl MoveConditions for Conditions {
             let mut replicas = inventory.replicas.iter();
             replicas.any(|replica| replica.group == target && replica.is_complete && replica.applied >= Some(index))
         };
-        self.holds(|known| known.all_stores(target, has_entry))
+        self.holds(|known| {
+            let stores = known.stores_of(target);
+            !stores.is_empty() && stores.into_iter().all(|inventory| inventory.is_some_and(has_entry))
+        })
     }
 
     fn is_backed_up(&self, target: GroupId, _index: u64, committed: UnixMillis) -> bool {
@@ -102,15 +110,14 @@ impl Known {
         Self { at: Instant::now(), layout: listed::layout(&survey.groups), stores: stores.collect(), backup }
     }
 
-    /// Whether all stores of a shard have responded and meet a condition.
-    fn all_stores(&self, shard: GroupId, condition: impl Fn(&Inventory) -> bool) -> bool {
-        let Some(shard) = self.layout.as_deref().and_then(|layout| layout.shard(shard)) else { return false };
+    /// The inventories of the stores of a shard; none for one that has not responded.
+    fn stores_of(&self, shard: GroupId) -> Vec<Option<&Inventory>> {
+        let Some(shard) = self.layout.as_deref().and_then(|layout| layout.shard(shard)) else { return Vec::new() };
         let names: Vec<&str> = match shard.stores() {
             Some(stores) => stores.into_iter().map(|store| store.as_str()).collect(),
             None => self.stores.keys().map(String::as_str).collect(),
         };
-        let meets = |name: &&str| self.stores.get(*name).and_then(Option::as_ref).is_some_and(&condition);
-        !names.is_empty() && names.iter().all(meets)
+        names.into_iter().map(|name| self.stores.get(name).and_then(Option::as_ref)).collect()
     }
 }
 
@@ -128,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn target_has_room_only_if_all_its_stores_are_known_to_stay_below_the_limit() {
+    fn target_has_room_if_most_of_its_stores_respond_and_these_stay_below_the_limit() {
         let store = |used_bytes, disk_free_bytes| {
             Some(Inventory {
                 capacity_bytes: 100,
@@ -140,10 +147,14 @@ mod tests {
         };
         let conditions = Conditions::default();
         assert!(!conditions.has_room(GroupId::new(1), 10), "nothing is known yet");
-        for (other, expected) in
-            [(store(80, 110), true), (store(81, 500), false), (store(0, 109), false), (None, false)]
-        {
-            let stores = BTreeMap::from([("a".to_owned(), store(0, 1000)), ("b".to_owned(), other)]);
+        for (second, third, expected) in [
+            (store(80, 110), store(0, 1000), true),
+            (store(81, 500), store(0, 1000), false),
+            (store(0, 109), None, false),
+            (store(0, 1000), None, true),
+            (None, None, false),
+        ] {
+            let stores = ["a", "b", "c"].map(str::to_owned).into_iter().zip([store(0, 1000), second, third]).collect();
             let layout = Some(Arc::new(Layout::initial(1)));
             let known = Known { at: Instant::now(), layout, stores, backup: BackupStatus::default() };
             conditions.known.store(Some(Arc::new(known)));

@@ -101,7 +101,6 @@ fn restricted_mail_is_on_no_disk_outside_its_region() -> anyhow::Result<()> {
     send_while_up(operator, &remote)?;
     send_while_down(&sites, &remote)?;
     eventually("the check passes", || operator.run("placement check europe"))?;
-    sites.nodes().try_for_each(Node::terminate)?;
     check_disks(&sites)
 }
 
@@ -149,11 +148,16 @@ fn send_while_down(sites: &Sites, remote: &MockSmtpServer) -> anyhow::Result<()>
 
 fn check_disks(sites: &Sites) -> anyhow::Result<()> {
     let (inside, outside) = (sites.node("a")?, sites.node("d")?);
-    // Before the databases are opened, which deletes their write-ahead logs.
+    // Before the stop, which purges the log and deletes the write-ahead logs.
+    outside.pause()?;
+    let logged = search::in_files(&outside.data().join("log"))?;
+    ensure!(logged.contains(&marker(PUBLIC)), "the search misses the mail of default in the log: {logged:?}");
     let mut foreign = vec![("files of d", search::in_files(outside.folder())?)];
+    outside.resume()?;
+    sites.nodes().try_for_each(Node::terminate)?;
     foreign.push(("files of x", search::in_files(sites.node("x")?.folder())?));
     let databases = search::in_databases(outside)?;
-    for (database, found) in &databases {
+    for (database, found) in databases.iter().filter(|(database, _)| *database != "log") {
         ensure!(found.contains(&marker(PUBLIC)), "the search misses the mail of default in {database}: {found:?}");
     }
     foreign.extend(databases);

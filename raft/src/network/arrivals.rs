@@ -68,8 +68,7 @@ impl Network {
         node: &str,
         class: PeerClass,
     ) -> Result<ReplicationClient<WatchedChannel>, String> {
-        let unknown = || format!("node {node:?} is unreachable: its address is not known");
-        let channel = self.0.peers.channel(node, class).ok_or_else(unknown)?;
+        let channel = self.channel(node, class)?;
         let client = ReplicationClient::new(WatchedChannel { channel, quality: self.quality(node) });
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }

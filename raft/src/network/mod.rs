@@ -206,7 +206,11 @@ impl Network {
 
     /// A client for a node.
     pub(crate) fn client(&self, node: &str, class: PeerClass) -> Result<Client, String> {
-        let unknown = || format!("node {node:?} is unreachable: its address is not known");
+        let client = ReplicationClient::new(self.channel(node, class)?);
+        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn channel(&self, node: &str, class: PeerClass) -> Result<Channel, String> {
         // A patient connection that breaks behind a proxy is noticed only after minutes, which commits cannot wait for.
         let is_patient = match class {
             PeerClass::Votes => false,
@@ -215,9 +219,7 @@ impl Network {
         };
         let peers = &self.0.peers;
         let channel = if is_patient { peers.patient_channel(node, class) } else { peers.channel(node, class) };
-        let channel = channel.ok_or_else(unknown)?;
-        let client = ReplicationClient::new(channel);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        channel.ok_or_else(|| format!("node {node:?} is unreachable: its address is not known"))
     }
 
     /// Commits a request in a group that a node leads.

@@ -48,6 +48,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than at the client: this side sends blobs, which fill the queues of a narrow link.
 const UNACKNOWLEDGED_MILLIS_MAX: u32 = 30_000;
+/// A time in 2001. A store whose replica id has jumped beyond it only gets less time for its pings.
+const JOINED_UNIX_MILLIS_MIN: u64 = 1_000_000_000_000;
 /// Calls cancelled before they were started; each takes some hundred bytes until then.
 const RESET_STREAMS_MAX: usize = 4096;
 /// Connections and requests of joining nodes, which have no certificate yet: operators join one node at a time.
@@ -316,7 +318,7 @@ impl Acceptor {
         };
         let count = ConnectionCount::new(&self.by_node, &identity.node, self.per_node_max)
             .ok_or_else(|| format!("too many connections from node {}", identity.node))?;
-        let server = if identity.replica.is_some() { &self.stores } else { &self.gateways };
+        let server = if is_store(&identity) { &self.stores } else { &self.gateways };
         let info = PeerInfo { identity, address };
         // The receiver is gone only if the server has stopped.
         drop(server.send(Ok(Connection { stream, info, admission, _permit: permit, _count: Some(count) })).await);
@@ -330,6 +332,11 @@ impl Acceptor {
         drop(joining.send(Ok(Connection { stream, info: (), admission: None, _permit: permit, _count: None })).await);
         Ok(())
     }
+}
+
+/// Whether a certificate is a store's. That of a short-lived gateway has the time of its joining in place of a replica id.
+fn is_store(identity: &Identity) -> bool {
+    identity.replica.is_some_and(|replica| replica.get() < JOINED_UNIX_MILLIS_MIN)
 }
 
 /// Counts one connection of a node until it is dropped.

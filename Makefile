@@ -137,6 +137,10 @@ package: $(if $(BINARY),,release) ## Make a Debian package and a tar archive, an
 	@deploy/debian/package "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/securanet)" "$(CARGO_TARGET_DIR)/packages"
 
 .PHONY: image
+# The limit is for the release build. A development build is much larger.
+ifndef BINARY
+image: export IMAGE_BYTES_MAX ?= 100000000
+endif
 image: $(if $(BINARY),,release) ## Make a container image, and print where it is and its name
 	@.ci/need $(PACKAGE_PACKAGES)
 	@deploy/image/build "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/securanet)" "$(CARGO_TARGET_DIR)/packages"

@@ -27,7 +27,8 @@ use serde_json::Value;
 /// Set in the process that runs in the namespaces: the directory of the test.
 const INSIDE: &str = "SECURANET_IMAGE_TEST";
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/image/build");
-const SIZE_BYTES_MAX: u64 = 100_000_000;
+/// All files but the server, which is a development build here. `make image` limits the whole image of a release build.
+const ADDED_BYTES_MAX: u64 = 15_000_000;
 
 #[test]
 fn image_is_reproducible_and_delivers_mail() {
@@ -75,8 +76,18 @@ fn check_contents(directory: &Path) -> anyhow::Result<()> {
     ensure!(for_any_user == ["etc/securanet", "var/lib/securanet"].into(), "OpenShift's group 0 has {for_any_user:?}");
     let sizes = find(&["-type", "f", "-printf", "%s\n"])?;
     let size_bytes: u64 = sizes.lines().filter_map(|size| size.parse::<u64>().ok()).sum();
-    ensure!(size_bytes < SIZE_BYTES_MAX, "{size_bytes} bytes");
+    let added_bytes = size_bytes - fs::metadata(image.root.join("usr/bin/securanet"))?.len();
+    ensure!(added_bytes < ADDED_BYTES_MAX, "{added_bytes} bytes besides the server");
+    larger_image_is_refused(&directory.join("refused"), size_bytes)?;
     bill_is_complete(&serde_json::from_slice(&fs::read(&first[1])?)?, &image.root)
+}
+
+fn larger_image_is_refused(target: &Path, size_bytes: u64) -> anyhow::Result<()> {
+    let mut build = Command::new(BUILD);
+    build.arg(binary()).arg(target).env("IMAGE_BYTES_MAX", (size_bytes - 1).to_string());
+    let refusal = must(build, "").err().context("an image above the limit was built")?.to_string();
+    ensure!(refusal.contains(&format!("the image has {size_bytes} bytes")) && !target.exists(), "{refusal}");
+    Ok(())
 }
 
 /// The bill of materials has the Debian packages that scanners find in the image, and the crates.

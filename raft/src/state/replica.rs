@@ -266,8 +266,8 @@ impl Replica {
         self.missing_blobs.send_replace(true);
     }
 
-    /// Marks all blobs of this generation as durable here. The row is removed with the next flush: until then a restart
-    /// only checks again.
+    /// Marks all blobs of this generation as durable here, and flushes: a replica that restarts without a leader cannot
+    /// check again, and `group recover` would take it for incomplete.
     pub(crate) fn mark_complete(&self, generation: u32) -> Result<(), RaftError> {
         // Under the lock, so that no installation comes between.
         let generations = self.generations.read();
@@ -282,7 +282,8 @@ impl Replica {
             self.write(batch)?;
         }
         self.missing_blobs.send_replace(false);
-        Ok(())
+        drop(generations);
+        self.flush()
     }
 
     /// Keeps a snapshot while it is being sent: openraft gets the same one again, so that an interrupted stream can be

@@ -189,7 +189,6 @@ async fn installed_snapshot_is_missing_blobs_although_the_state_before_it_was_co
     receiver.mark_complete(0).unwrap();
     assert!(receiver.is_missing_blobs());
     receiver.mark_complete(1).unwrap();
-    to.flush().unwrap();
     assert!(!receiver.is_missing_blobs() && !replica(&to.crashed_copy()).is_missing_blobs());
 }
 

@@ -124,6 +124,13 @@ pub(crate) fn store_missed(store: &str) {
     counter!(STORE_MISSED, "store" => store.to_owned()).increment(1);
 }
 
+/// Publishes a listener's connections as zero before the first one: an autoscaler counts a pod without the metric as
+/// fully used when it scales down.
+pub(crate) fn listening(protocol: &'static str, listener: &str) {
+    counter!(CONNECTIONS, "protocol" => protocol, "listener" => listener.to_owned()).increment(0);
+    gauge!(CONNECTIONS_OPEN, "protocol" => protocol, "listener" => listener.to_owned()).increment(0);
+}
+
 /// Counts one open connection for as long as it lives.
 pub(crate) struct OpenConnection(metrics::Gauge);
 

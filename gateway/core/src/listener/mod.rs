@@ -200,7 +200,9 @@ impl Listener {
     /// that have not ended within the listener's drain time.
     pub async fn serve(self) {
         let name = self.connection_setup.settings.name.clone();
-        tracing::info!(listener = name, address = %self.address, protocol = self.connection_setup.protocol.name(), "listening");
+        let protocol = self.connection_setup.protocol.name();
+        metric::listening(protocol, &name);
+        tracing::info!(listener = name, address = %self.address, protocol, "listening");
         let mut sessions = JoinSet::new();
         let draining = self.connection_setup.shutdown.draining();
         tokio::pin!(draining);

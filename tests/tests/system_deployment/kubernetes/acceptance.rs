@@ -53,10 +53,14 @@ fn apply_again(mail: &Installation) -> anyhow::Result<()> {
     mail.await_voters(3)?;
     let logs = mail.namespace.logs("");
     ensure!(logs.len() == 5, "{} pods were started", logs.len());
-    ensure!(logs.iter().all(|log| !log.contains("ERROR")), "an error was logged");
+    let errors: Vec<&str> = logs.iter().flat_map(|log| log.lines()).filter(|line| line.contains("ERROR")).collect();
+    ensure!(errors.is_empty(), "errors were logged: {errors:#?}");
     ensure!(mail.namespace.pods("").iter().all(|pod| pod.restarts == 0), "a container was restarted");
-    let metrics = mail.namespace.pod("gateway")?.get("/metrics");
-    ensure!(metrics.contains("securanet_connections_open{"), "no metric for the autoscaler");
+    // The README's check has connected to only one of them.
+    for gateway in mail.namespace.pods("gateway") {
+        let metrics = gateway.get("/metrics");
+        ensure!(metrics.contains("securanet_connections_open{"), "{} has no metric for the autoscaler", gateway.name);
+    }
     Ok(())
 }
 

@@ -53,7 +53,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(700);
 /// When the test fails; the pods, the last events and the ends of the logs are printed before.
 pub fn run(test: impl FnOnce(&Kubernetes) -> anyhow::Result<()>) {
     if restart::is_child() {
-        return restart::run_body(|| test(&Kubernetes::prepare().unwrap()).inspect_err(|_| logs::print()).unwrap());
+        // The cause comes first too: a report that is cut off has only the start.
+        let report = |error: &anyhow::Error| {
+            eprintln!("{error:#}");
+            logs::print();
+        };
+        return restart::run_body(|| test(&Kubernetes::prepare().unwrap()).inspect_err(report).unwrap());
     }
     if let Some(reason) = obstacle(&["ip", "setpriv", "openssl", "curl"]) {
         return skip::report(&reason);

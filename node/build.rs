@@ -25,7 +25,7 @@ fn main() {
     if !is_release && loads_packed_relocations() {
         println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
-    // It also has megabytes of equal functions. The image of such a build must keep the size limit of a release.
+    // It also has megabytes of equal functions, which tests would copy into each image and package.
     if !is_release && links_with_lld() {
         println!("cargo:rustc-link-arg-bins=-Wl,--icf=all");
     }

@@ -137,7 +137,7 @@ package: $(if $(BINARY),,release) ## Make a Debian package and a tar archive, an
 	@deploy/debian/package "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/securanet)" "$(CARGO_TARGET_DIR)/packages"
 
 .PHONY: image
-# The limit is for the release build. A development build is much larger.
+# The limit is for the release build; the size of other builds depends on their settings.
 ifndef BINARY
 image: export IMAGE_BYTES_MAX ?= 100000000
 endif

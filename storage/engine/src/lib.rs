@@ -51,6 +51,7 @@ pub use crate::{
     admission::{Admission, admit, delivery_rows},
     fanin::has_delivery,
     keys::Space,
+    moves::gate::Hindrance,
 };
 use crate::{
     counter_jump::Jump,
@@ -237,6 +238,14 @@ pub fn stalled_copies(
 ) -> Result<Vec<Command>, EngineError> {
     let commands = account::stalled_copies(&ReadView::new(view, space), since, messages_max)?;
     Ok(commands.into_iter().map(|(account, command)| Command::Account(account, command)).collect())
+}
+
+/// Why a request would wait for a moving account in the state that `view` shows; none if it is worth trying.
+///
+/// # Errors
+/// [`EngineError`].
+pub fn hindrance(view: &dyn Read, space: Space, request: &Execute) -> Result<Option<Hindrance>, EngineError> {
+    moves::gate::hindrance(&ReadView::new(view, space), request)
 }
 
 /// Answers a query from the state that `view` shows.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use securanet_model::{
     AccountId, Answer, Command, Epoch, Execute, GroupId, Query, Reply, ReversePath, UnixMillis,
-    account::{AccountAnswer, AccountRefusal, AccountReply},
+    account::{AccountAnswer, AccountRef, AccountRefusal, AccountReply},
     contacts::{BookAnswer, BookReply, Owner},
     deleted::{DeletedCommand, DeletedQuery, DeletedReply},
     delivery::{Deliver, DeliverReply, DeliverTo, Delivered, FanOut, FanOutTarget, QueueCommand},
@@ -26,7 +26,7 @@ use super::{
     rows::{self, Record, Summary},
 };
 use crate::{
-    EngineError, queue,
+    EngineError, queue, requests,
     tx::{ReadView, Tx},
 };
 
@@ -42,6 +42,36 @@ enum Verdict {
     Serve,
     Wait,
     Moved(Epoch),
+}
+
+/// Why a request would have to wait if it were committed now.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Hindrance {
+    /// An account is frozen, has not arrived, or is in doubt.
+    Unsettled,
+    /// The shard has released the account and never applies the request. It gives these replies once the directory has
+    /// the account with this epoch.
+    Released(AccountRef, Vec<Reply>),
+}
+
+/// What makes a request wait, as far as that can be told without applying it.
+pub(crate) fn hindrance(view: &ReadView<'_>, request: &Execute) -> Result<Option<Hindrance>, EngineError> {
+    let Some(summary) = rows::summary(view)? else { return Ok(None) };
+    // An earlier attempt may have been applied, and its replies forgotten after the deadline.
+    let is_decided = requests::is_remembered(view, request)? || requests::clock(view)? > Some(request.deadline);
+    if is_decided || of_request(view, &summary, request)? != Verdict::Wait {
+        return Ok(None);
+    }
+    for (id, epoch) in request.commands.iter().filter_map(changed_account).filter(|_| !summary.is_in_doubt) {
+        let record = rows::get(view, id)?;
+        if let (Some(Phase::Released), Some(redirect)) = (record.phase(), record.redirect)
+            && epoch <= Some(redirect.epoch)
+        {
+            let account = AccountRef { id, epoch: redirect.epoch };
+            return Ok(Some(Hindrance::Released(account, moved(request, redirect.epoch))));
+        }
+    }
+    Ok(Some(Hindrance::Unsettled))
 }
 
 /// The shard's moves while an entry is applied.

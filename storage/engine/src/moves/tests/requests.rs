@@ -10,6 +10,7 @@ use securanet_model::{
 };
 
 use super::*;
+use crate::{Hindrance, moves::gate::hindrance};
 
 const WAIT: Reply = Reply::Move(MoveReply::Wait);
 
@@ -40,6 +41,29 @@ fn request_for_a_frozen_account_is_neither_applied_nor_recorded() {
     assert_eq!(world.source.truth(), before);
     world.in_source(transfer, SourceStep::Thaw);
     assert!(matches!(outcome(world.source.propose(vec![request]).remove(0).remove(1)), Delivered::Stored { .. }));
+}
+
+#[test]
+fn hindrance_foretells_the_refusal_unless_an_attempt_was_applied() {
+    let mut world = World::new();
+    let transfer = world.begin();
+    let [applied, waiting] = [(); 2].map(|()| world.source.request(vec![provision(0)]));
+    let [delivery, returning] = [deliver(0, 4), provision(2)].map(|command| world.source.request(vec![command]));
+    world.source.propose(vec![applied.clone()]);
+    let all = |source: &Group| {
+        [&applied, &waiting, &delivery, &returning].map(|request| hindrance(&source.view(), request).unwrap())
+    };
+    assert_eq!(all(&world.source), [None, None, None, None]);
+    world.in_source(transfer, SourceStep::Freeze);
+    let unsettled = || Some(Hindrance::Unsettled);
+    assert_eq!(all(&world.source), [None, unsettled(), unsettled(), unsettled()]);
+    world.in_source(transfer, SourceStep::Thaw);
+    world.release(transfer);
+    let refusal = vec![Reply::Account(AccountReply::Refused(AccountRefusal::WrongEpoch(Epoch::new(1))))];
+    assert_eq!(all(&world.source), [None, Some(Hindrance::Released(ann(1), refusal.clone())), None, unsettled()]);
+    world.in_source(transfer, SourceStep::Confirm(1));
+    assert_eq!(all(&world.source), [None, None, None, unsettled()]);
+    assert_eq!(world.source.propose(vec![waiting]), [refusal]);
 }
 
 #[test]

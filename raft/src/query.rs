@@ -41,8 +41,10 @@ pub(crate) async fn answer(replica: &Arc<Replica>, query: Query) -> Result<(Answ
     Ok((answered.map_err(|error| StoreError::Internal(error.to_string()))??, index))
 }
 
-fn answer_here(replica: &Replica, query: &Query) -> Result<Answer, RaftError> {
-    let (view, space) = replica.view();
+/// Answers on the caller's thread.
+pub(crate) fn answer_here(replica: &Replica, query: &Query) -> Result<Answer, RaftError> {
+    let is_copied = matches!(query, Query::Move(MoveQuery::Page { .. }));
+    let (view, space) = if is_copied { replica.view_for_copying() } else { replica.view() };
     securanet_engine::answer(&*view, space, query).map_err(|error| RaftError::Engine { group: replica.group(), error })
 }
 

@@ -32,6 +32,11 @@ impl Client {
         self.own(MoveCommand::Source(transfer, step)).await
     }
 
+    /// Also returns the index of the step in the source's log.
+    pub(super) async fn freeze(&self, transfer: Transfer) -> Step<(MoveReply, u64)> {
+        self.run(self.shard, MoveCommand::Source(transfer, SourceStep::Freeze)).await
+    }
+
     pub(super) async fn own(&self, command: MoveCommand) -> Step<MoveReply> {
         Ok(self.run(self.shard, command).await?.0)
     }
@@ -66,7 +71,7 @@ impl Client {
         self.query(group, query, Freshness::Any).await
     }
 
-    async fn query<T>(&self, group: GroupId, query: TypedQuery<Query, T>, freshness: Freshness) -> Step<T> {
+    pub(super) async fn query<T>(&self, group: GroupId, query: TypedQuery<Query, T>, freshness: Freshness) -> Step<T> {
         let TypedQuery { query, unpack } = query;
         let (answer, _) = self.router.query(group, query, freshness).await.map_err(|error| failed(group, &error))?;
         unpack(answer).map_err(|error| failed(group, &error))

@@ -1,13 +1,14 @@
 //! Transfers the pages of an account to the target. A move has one page in memory at a time.
 
-use std::slice;
+use std::{slice, time::Duration};
 
 use securanet_model::{
-    BlobId, GroupId, Query, StoreError,
+    BlobId, Freshness, GroupId, Query, StoreError, Token,
     moves::{MoveRefusal, MoveReply, PAGE_BYTES_MAX, Page, Position, TargetStep, Transfer, Waiting},
     placement::Shard,
     queries::{self, TypedQuery},
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
     client::{Client, Step, failed, unexpected},
@@ -23,6 +24,10 @@ const BUDGET_BYTES_MAX: u64 = 4 << 20;
 const BLOBS_MAX: u32 = 256;
 /// The budget doubles after an import that was faster than this, and halves after a slower one.
 const IMPORT_MILLIS: u64 = 500;
+/// A page is followed by a pause this many times as long, so that most requests of other accounts meet no import.
+const PAUSE_FACTOR: u32 = 3;
+/// The longest pause. A slower page has mostly waited for the network.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The transfer of one attempt.
 pub(super) struct Copier<'c> {
@@ -40,8 +45,8 @@ pub(super) struct Copier<'c> {
 pub(super) enum Pace {
     /// It is: the bulk rate limit applies.
     Bulk,
-    /// It is frozen, and only its last changes are left.
-    Urgent,
+    /// It is frozen since this index of the source's log, and only its last changes are left.
+    Urgent(u64),
 }
 
 /// A page that was imported.
@@ -71,7 +76,9 @@ impl<'c> Copier<'c> {
     /// Copies the next page.
     pub(super) async fn next(&mut self, pace: Pace) -> Step<Copied> {
         let ticket = self.transfer.ticket;
+        let read_at = Instant::now();
         let (page, bytes) = self.read(pace).await?;
+        let reading = read_at.elapsed();
         let is_last = page.is_last();
         if page.next == self.position.cursor {
             return Ok(Copied { is_last, bytes: 0 });
@@ -80,16 +87,20 @@ impl<'c> Copier<'c> {
             self.client.router.network.rate_limit().wait(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
         }
         let next = page.next.clone();
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         self.position = match self.client.target(self.transfer, TargetStep::Import(page)).await?.0 {
             MoveReply::Position(position) => position,
             reply => return Err(refused(ticket.target, &reply)),
         };
-        let is_fast = began.elapsed().as_millis() < u128::from(IMPORT_MILLIS);
+        let importing = began.elapsed();
+        let is_fast = importing.as_millis() < u128::from(IMPORT_MILLIS);
         let budget_bytes = if is_fast { self.budget_bytes * 2 } else { self.budget_bytes / 2 };
         self.budget_bytes = budget_bytes.clamp(BUDGET_BYTES_MIN, BUDGET_BYTES_MAX);
         observe::copied(bytes);
         observe::step(ticket, if pace == Pace::Bulk { "import" } else { "import-frozen" }).await;
+        if pace == Pace::Bulk && !is_last {
+            sleep(((reading + importing) * PAUSE_FACTOR).min(PAUSE_MAX)).await;
+        }
         // The target may have taken the page of a deposed leader instead.
         Ok(Copied { is_last: is_last && self.position.cursor == next, bytes })
     }
@@ -97,13 +108,15 @@ impl<'c> Copier<'c> {
     /// The next page within the budget, and the bytes that it causes to be sent.
     async fn read(&mut self, pace: Pace) -> Step<(Box<Page>, u64)> {
         loop {
-            let (budget_bytes, blobs_max) = match pace {
-                Pace::Bulk => (self.budget_bytes, self.blobs_max),
-                Pace::Urgent => (u64::MAX, BLOBS_MAX),
+            let (group, epoch) = (self.client.shard, self.transfer.epoch);
+            let (budget_bytes, blobs_max, freshness) = match pace {
+                Pace::Bulk => (self.budget_bytes, self.blobs_max, Freshness::Now),
+                // It saves a round trip. Release is refused unless the copy has all changes.
+                Pace::Urgent(index) => (u64::MAX, BLOBS_MAX, Freshness::AtLeast(Token { group, epoch, index })),
             };
             let bytes_max = u32::try_from(budget_bytes).unwrap_or(u32::MAX).min(PAGE_BYTES_MAX);
             let query = queries::move_page(self.transfer, self.position.clone(), bytes_max, blobs_max);
-            let mut page = self.client.ask(self.client.shard, query).await?.ok_or(Waiting::Aborted)?;
+            let mut page = self.client.query(group, query, freshness).await?.ok_or(Waiting::Aborted)?;
             let content_bytes = self.measure(&mut page).await?;
             let content_bytes = if self.sends_blobs { content_bytes } else { 0 };
             if content_bytes > budget_bytes && blobs_max > 1 {

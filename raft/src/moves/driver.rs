@@ -185,9 +185,13 @@ impl Driver {
         observe::reach("caught-up").await;
         // Before the step: it may be committed although it fails.
         self.frozen = Some(transfer);
-        self.step(transfer, SourceStep::Freeze, "freeze").await?;
+        let index = match self.client.freeze(transfer).await? {
+            (MoveReply::Outgoing(_), index) => index,
+            (other, _) => return Err(refused(self.ticket.source, &other)),
+        };
+        observe::step(self.ticket, "freeze").await;
         let frozen = async {
-            while !copier.next(Pace::Urgent).await?.is_last {}
+            while !copier.next(Pace::Urgent(index)).await?.is_last {}
             Ok::<(), Waiting>(())
         };
         let copied = timeout(FROZEN_COPY, frozen).await;

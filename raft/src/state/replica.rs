@@ -180,6 +180,13 @@ impl Replica {
         (self.kv.snapshot(), Space { group: self.group, generation: generations.live })
     }
 
+    /// The same for rows that are read once: its scans do not displace other rows from the cache.
+    #[must_use]
+    pub(crate) fn view_for_copying(&self) -> (Box<dyn Read>, Space) {
+        let generations = self.generations.read();
+        (self.kv.snapshot_for_copying(), Space { group: self.group, generation: generations.live })
+    }
+
     /// A view of the live state and of the one that is being staged.
     #[must_use]
     pub(crate) fn all_views(&self) -> (Box<dyn Read>, Vec<Space>) {

@@ -86,7 +86,10 @@ def snapshot(run: Run) -> list[Row]:
     with Cluster(run, ["north-1", "north-2", "south-1"], "shards = 1", narrow_site="south") as cluster:
         cluster.first.add_accounts(users("user", 4))
         run.deliver(cluster.first.smtp, "user:4", run.size(2000, 400), 4096)
-        until("the log is purged", lambda: cluster.first.total("securanet_group_log_bytes") < 10_000, pause=1)
+        # The metric is updated at intervals, and may still have its value from before the deliveries.
+        log_bytes = functools.partial(cluster.first.total, "securanet_group_log_bytes")
+        until("the log has the mail", lambda: log_bytes() > 100_000)
+        until("the log is purged", lambda: log_bytes() < 10_000, pause=1)
         fast, _ = copy_to(cluster, "north-2")
         narrow, seconds = copy_to(cluster, "south-1")
     detail = f"{narrow:,} : {fast:,} in {seconds:.0f} s"

@@ -62,7 +62,7 @@ def patch(tree: Path) -> None:
 
 def build(tree: Path) -> str:
     """Returns the path of the test binary."""
-    command = ["cargo", "test", "--locked", "-p", "securanet-raft", "--test", "simulation", "--no-run"]
+    command = ["cargo", "test", "--release", "--locked", "-p", "securanet-raft", "--test", "simulation", "--no-run"]
     command.append("--message-format=json-render-diagnostics")
     # A folder of its own, so that no other build can use a patched crate.
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "safeguards"

@@ -102,7 +102,7 @@ impl Repair<'_> {
             let is_last = page.is_last();
             reply = self.target(transfer, TargetStep::Import(page))?;
             if is_last {
-                let head = outgoing.head.clone().unwrap_or_default();
+                let head = outgoing.head.clone().ok_or_else(|| failed(&MoveReply::Outgoing(outgoing.clone())))?;
                 reply = self.target(transfer, TargetStep::Activate { head, notes: 0, is_repeated: false })?;
             }
         }

@@ -89,6 +89,30 @@ fn move_completes_after_a_leader_is_killed_and_clients_download_nothing_again() 
     Ok(())
 }
 
+#[test]
+fn waiting_command_is_refused_as_soon_as_the_directory_names_the_target() -> anyhow::Result<()> {
+    let sites = Sites::start(&Plan {
+        places: vec![Place::new("a", "north", Role::Both)],
+        accounts: vec!["ann".to_owned()],
+        config: "[store]\nshards = 2\n".to_owned(),
+        ..Plan::default()
+    })?;
+    let (operator, steps) = (Operator::at(&sites, "a")?, MoveSteps::of(&sites)?);
+    let address = sites.node("a")?.address("imap").context("it listens")?;
+    let mut imap = eventually("ann logs in", || Dialogue::imap(address, "ann"))?;
+    let target = 3 - operator.shard_of("ann")?;
+    steps.hold("release", 1, || operator.request_move("ann", target))?;
+    // After the first reply, the server has read the second command.
+    imap.send(b"a CAPABILITY\r\nb CREATE Later\r\n")?;
+    imap.imap_until("a")?;
+    // The source is not told of the directory's change.
+    steps.hold("update", 1, || steps.release("release"))?;
+    let (_, refusal) = imap.imap_until("b")?;
+    ensure!(refusal.contains("NO [UNAVAILABLE] Account is being moved"), "{refusal}");
+    Dialogue::imap(address, "ann")?.imap_ok("CREATE Later")?;
+    Ok(())
+}
+
 /// Moves the account to the other shard. The killed store returns only after the move has ended.
 fn move_and_kill(operator: Operator<'_>, steps: &MoveSteps<'_>, victim: Victim, step: &str) -> anyhow::Result<()> {
     let source = operator.shard_of("ann")?;

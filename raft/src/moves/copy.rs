@@ -107,8 +107,8 @@ impl<'c> Copier<'c> {
 
     /// The next page within the budget, and the bytes that it causes to be sent.
     async fn read(&mut self, pace: Pace) -> Step<(Box<Page>, u64)> {
+        let (group, epoch) = (self.client.shard, self.transfer.epoch);
         loop {
-            let (group, epoch) = (self.client.shard, self.transfer.epoch);
             let (budget_bytes, blobs_max, freshness) = match pace {
                 Pace::Bulk => (self.budget_bytes, self.blobs_max, Freshness::Now),
                 // It saves a round trip. Release is refused unless the copy has all changes.

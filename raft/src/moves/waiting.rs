@@ -68,6 +68,7 @@ impl Router {
                     Some(Hindrance::Released(..) | Hindrance::Unsettled) => {}
                 }
             }
+            // A deleted replica keeps its rows while it is referenced.
             drop(group);
             sleep(LOOK_INTERVAL).await;
         }

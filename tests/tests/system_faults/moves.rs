@@ -100,11 +100,15 @@ fn waiting_command_is_refused_as_soon_as_the_directory_names_the_target() -> any
     let (operator, steps) = (Operator::at(&sites, "a")?, MoveSteps::of(&sites)?);
     let address = sites.node("a")?.address("imap").context("it listens")?;
     let mut imap = eventually("ann logs in", || Dialogue::imap(address, "ann"))?;
-    let target = 3 - operator.shard_of("ann")?;
-    steps.hold("release", 1, || operator.request_move("ann", target))?;
-    // After the first reply, the server has read the second command.
-    imap.send(b"a CAPABILITY\r\nb CREATE Later\r\n")?;
-    imap.imap_until("a")?;
+    let source = operator.shard_of("ann")?;
+    steps.hold("release", 1, || operator.request_move("ann", 3 - source))?;
+    let applied = || operator.group(source)?["applied_index"].as_u64().context("its applied index");
+    let before = applied()?;
+    imap.send(b"b CREATE Later\r\n")?;
+    eventually("the source has tried the command", || {
+        ensure!(applied()? > before, "its log ends at {before}");
+        Ok(())
+    })?;
     // The source is not told of the directory's change.
     steps.hold("update", 1, || steps.release("release"))?;
     let (_, refusal) = imap.imap_until("b")?;
